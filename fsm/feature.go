@@ -19,8 +19,11 @@ const (
 	// FeaturesThird has moves of devices, drains that close sessions, standby clusters and more policies.
 	FeaturesThird Features = 5
 
+	// FeaturesFourth has even hash rings, and device records that say which connections they are for.
+	FeaturesFourth Features = 6
+
 	// LatestFeatures is what this release knows.
-	LatestFeatures = FeaturesThird
+	LatestFeatures = FeaturesFourth
 )
 
 // laterCommand is a command that some releases do not know, or in which they would ignore a field that is set.
