@@ -14,12 +14,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/listenertls"
 )
 
 // authority issues certificates for tests.
@@ -144,219 +143,11 @@ func shake(t testing.TB, server, client *tls.Config) (atServer, atClient tls.Con
 	return s.ConnectionState(), c.ConnectionState(), serverErr, clientErr
 }
 
-func TestDeviceTLSClientCertificates(t *testing.T) {
-	ca, other := newAuthority(t, "devices"), newAuthority(t, "devices")
-	cert, key := ca.server(time.Time{})
-	caFile := ca.write("ca.pem", "CERTIFICATE", ca.pair.Certificate[0])
-	now := time.Now()
-	good, expired, unknown := ca.client("device 1", time.Time{}), ca.client("device 1", now.Add(-time.Hour)), other.client("device 1", time.Time{})
-	odd := ca.client("device\x001", time.Time{})
-	for _, tc := range []struct {
-		auth  string
-		sent  *tls.Certificate
-		taken bool
-		name  string
-	}{
-		{clientAuthRequire, &good, true, "device 1"},
-		{clientAuthRequire, &odd, true, ""},
-		{clientAuthRequire, &expired, false, ""},
-		{clientAuthRequire, &unknown, false, ""},
-		{clientAuthRequire, nil, false, ""},
-		{"", &good, true, "device 1"},
-		{"", nil, false, ""},
-		{clientAuthOptional, &good, true, "device 1"},
-		{clientAuthOptional, &expired, false, ""},
-		{clientAuthOptional, &unknown, false, ""},
-		{clientAuthOptional, nil, true, ""},
-		{clientAuthOff, &unknown, true, ""},
-		{clientAuthOff, nil, true, ""},
-	} {
-		d, err := newDeviceTLS(tlsSpec{certFile: cert, keyFile: key, clientCAFile: caFile, clientAuth: tc.auth})
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
-			client := &tls.Config{RootCAs: ca.roots(), ServerName: "mqtt.example.com", MaxVersion: version}
-			if tc.sent != nil {
-				// Sent whatever authorities the server names.
-				client.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return tc.sent, nil }
-			}
-			cs, _, serverErr, clientErr := shake(t, d.config(), client)
-			if taken := serverErr == nil && clientErr == nil; taken != tc.taken {
-				t.Errorf("%q, certificate %v: %v, %v", tc.auth, tc.sent != nil, serverErr, clientErr)
-				continue
-			}
-			want := tlsFacts{version: strings.Replace(tls.VersionName(version), " ", "v", 1), sni: "mqtt.example.com", commonName: tc.name, oddName: tc.sent == &odd}
-			if got := factsOf(&cs); tc.taken && got != want {
-				t.Errorf("%q: %+v, want %+v", tc.auth, got, want)
-			}
-		}
-	}
-}
-
-func TestDeviceTLSVersions(t *testing.T) {
-	ca := newAuthority(t, "ca")
-	cert, key := ca.server(time.Time{})
-	for _, tc := range []struct {
-		least string
-		offer uint16
-		taken bool
-	}{
-		{"", tls.VersionTLS10, false},
-		{"", tls.VersionTLS11, false},
-		{"", tls.VersionTLS12, true},
-		{"1.2", tls.VersionTLS11, false},
-		{"1.2", tls.VersionTLS13, true},
-		{"1.3", tls.VersionTLS12, false},
-		{"1.3", tls.VersionTLS13, true},
-	} {
-		d, err := newDeviceTLS(tlsSpec{certFile: cert, keyFile: key, minVersion: tc.least})
-		if err != nil {
-			t.Fatal(err)
-		}
-		client := &tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS10, MaxVersion: tc.offer} // without SNI
-		cs, _, serverErr, clientErr := shake(t, d.config(), client)
-		if taken := serverErr == nil && clientErr == nil; taken != tc.taken {
-			t.Errorf("at least %q, %s: %v, %v", tc.least, tls.VersionName(tc.offer), serverErr, clientErr)
-		}
-		if f := factsOf(&cs); f.sni != "" || f.commonName != "" {
-			t.Errorf("%+v", f)
-		}
-	}
-}
-
-// TestDeviceTLSCosts holds what keeps handshakes and idle sessions cheap.
-func TestDeviceTLSCosts(t *testing.T) {
-	ca := newAuthority(t, "ca")
-	cert, key := ca.server(time.Time{})
-	d, err := newDeviceTLS(tlsSpec{certFile: cert, keyFile: key})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
-		client := &tls.Config{RootCAs: ca.roots(), ServerName: "mqtt.example.com", MaxVersion: version, ClientSessionCache: tls.NewLRUClientSessionCache(1)}
-		for range 2 {
-			_, cs, serverErr, clientErr := shake(t, d.config(), client)
-			if serverErr != nil || clientErr != nil || cs.DidResume || cs.CurveID != tls.X25519 {
-				t.Errorf("%s: resumed %v, %v; %v, %v", tls.VersionName(version), cs.DidResume, cs.CurveID, serverErr, clientErr)
-			}
-		}
-	}
-	for curve, taken := range map[tls.CurveID]bool{tls.CurveP256: true, tls.CurveP521: false, tls.X25519MLKEM768: false} {
-		client := &tls.Config{InsecureSkipVerify: true, CurvePreferences: []tls.CurveID{curve}}
-		if _, _, err, _ := shake(t, d.config(), client); (err == nil) != taken {
-			t.Errorf("%v: %v", curve, err)
-		}
-	}
-}
-
-// TestDeviceTLSReload exchanges the files while handshakes are going on: none fails, and those that begin later get the new.
-func TestDeviceTLSReload(t *testing.T) {
-	ca := newAuthority(t, "ca")
-	cert, key := ca.server(time.Time{})
-	d, err := newDeviceTLS(tlsSpec{certFile: cert, keyFile: key})
-	if err != nil {
-		t.Fatal(err)
-	}
-	stable := d.config()
-	client := &tls.Config{RootCAs: ca.roots(), ServerName: "mqtt.example.com"}
-	var stop atomic.Bool
-	var shakes atomic.Int64
-	var going sync.WaitGroup
-	for range 2 {
-		going.Go(func() {
-			for !stop.Load() {
-				if _, _, serverErr, clientErr := shake(t, stable, client); serverErr != nil || clientErr != nil {
-					t.Errorf("while reloading: %v, %v", serverErr, clientErr)
-				}
-				shakes.Add(1)
-			}
-		})
-	}
-	for i := range 20 {
-		notAfter := time.Now().Add(time.Duration(i+2) * time.Hour).Truncate(time.Second)
-		ca.server(notAfter)
-		if err := d.reload(); err != nil {
-			t.Fatal(err)
-		}
-		_, cs, _, err := shake(t, stable, client)
-		if err != nil || cs.PeerCertificates[0].SerialNumber.Int64() != ca.next || !d.notAfter().Equal(notAfter) {
-			t.Errorf("round %d: %v, served %v of %d, until %v", i, err, cs.PeerCertificates[0].SerialNumber, ca.next, d.notAfter())
-		}
-	}
-	stop.Store(true)
-	going.Wait()
-	if d.config() != stable || shakes.Load() == 0 {
-		t.Errorf("another config, or no handshake: %d", shakes.Load())
-	}
-}
-
-// TestDeviceTLSFiles breaks one file after the other: the error names it, and what was there before is still served.
-func TestDeviceTLSFiles(t *testing.T) {
-	ca := newAuthority(t, "ca")
-	cert, key := ca.server(time.Time{})
-	caFile := ca.write("ca.pem", "CERTIFICATE", ca.pair.Certificate[0])
-	spec := tlsSpec{certFile: cert, keyFile: key, clientCAFile: caFile, clientAuth: clientAuthOptional}
-	d, err := newDeviceTLS(spec)
-	if err != nil {
-		t.Fatal(err)
-	}
-	until := d.notAfter()
-	otherKey := newAuthority(t, "other")
-	_, foreign := otherKey.server(time.Time{})
-	foreignKey, err := os.ReadFile(foreign)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, file := range []struct {
-		path, field string
-	}{{cert, "cert_file"}, {key, "key_file"}, {caFile, "client_ca_file"}} {
-		kept, err := os.ReadFile(file.path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for how, content := range map[string][]byte{"missing": nil, "empty": {}, "another": foreignKey} {
-			if err := os.Remove(file.path); err != nil {
-				t.Fatal(err)
-			}
-			if content != nil {
-				if err := os.WriteFile(file.path, content, 0o600); err != nil {
-					t.Fatal(err)
-				}
-			}
-			for _, err := range []error{d.reload(), func() error { _, err := newDeviceTLS(spec); return err }()} {
-				if err == nil || !strings.Contains(err.Error(), file.path) || !strings.Contains(err.Error(), file.field) {
-					t.Errorf("%s, %s: %v", file.field, how, err)
-				}
-			}
-			if err := os.WriteFile(file.path, kept, 0o600); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if _, _, serverErr, err := shake(t, d.config(), &tls.Config{RootCAs: ca.roots(), ServerName: "mqtt.example.com"}); err != nil || serverErr != nil || d.notAfter() != until {
-			t.Errorf("after a bad %s: %v, %v", file.field, serverErr, err)
-		}
-	}
-	for want, s := range map[string]tlsSpec{
-		"cert_file and key_file": {certFile: cert},
-		"client_ca_file":         {certFile: cert, keyFile: key, clientAuth: clientAuthOptional},
-		"tls.client_auth":        {certFile: cert, keyFile: key, clientCAFile: caFile, clientAuth: "yes"},
-		"tls.min_version":        {certFile: cert, keyFile: key, minVersion: "1.1"},
-		"tls.cipher_suites":      {certFile: cert, keyFile: key, cipherSuites: []string{"none"}},
-		"switches off":           {certFile: cert, keyFile: key, minVersion: "1.3", cipherSuites: []string{"AES128-SHA"}},
-		"tls.max_record_size":    {certFile: cert, keyFile: key, maxRecord: 511},
-	} {
-		if _, err := newDeviceTLS(s); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%+v: %v", s, err)
-		}
-	}
-}
-
 // TestBrokerTLS meets a broker with what specs say about it.
 func TestBrokerTLS(t *testing.T) {
 	ca, other := newAuthority(t, "brokers"), newAuthority(t, "others")
 	cert, key := ca.server(time.Time{})
-	broker, err := newDeviceTLS(tlsSpec{certFile: cert, keyFile: key})
+	broker, err := listenertls.Load(TLSConfig{CertFile: cert, KeyFile: key})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -384,7 +175,7 @@ func TestBrokerTLS(t *testing.T) {
 		if err != nil {
 			t.Fatal(i, err)
 		}
-		cs, _, serverErr, clientErr := shake(t, broker.config(), c)
+		cs, _, serverErr, clientErr := shake(t, broker.TLSConfig(), c)
 		if good := serverErr == nil && clientErr == nil; good != tc.good || good && cs.ServerName != tc.sni {
 			t.Errorf("%d: asked for %q; %v, %v", i, cs.ServerName, serverErr, clientErr)
 		}

@@ -23,16 +23,15 @@ func (g *Gateway) Certificates() (out []CertificateUse) {
 		if l.tls == nil {
 			continue
 		}
-		files := l.tls.current.Load()
-		for i, c := range files.chain {
+		for i, c := range l.tls.Chain() {
 			use := "certificate of listener " + l.cfg.Name
 			if i > 0 {
 				use = "intermediate " + use
 			}
-			out = append(out, CertificateUse{use, l.tls.spec.certFile, c})
+			out = append(out, CertificateUse{use, l.cfg.TLS.CertFile, c})
 		}
-		for _, c := range files.authorities {
-			out = append(out, CertificateUse{"authority for devices at listener " + l.cfg.Name, l.tls.spec.clientCAFile, c})
+		for _, c := range l.tls.ClientCAs() {
+			out = append(out, CertificateUse{"authority for devices at listener " + l.cfg.Name, l.cfg.TLS.ClientCAFile, c})
 		}
 	}
 	g.mu.Unlock()
@@ -55,11 +54,9 @@ func (g *Gateway) OverdueLists(now time.Time) (out []string) {
 		if l.tls == nil {
 			continue
 		}
-		if r := l.tls.current.Load().revoked; r != nil {
-			for _, list := range r.lists {
-				if !list.next.IsZero() && now.After(list.next) {
-					out = append(out, fmt.Sprintf("list of %q in %s for listener %s: a new one was due at %s", list.issuer, list.file, l.cfg.Name, list.next.UTC().Format(time.RFC3339)))
-				}
+		for _, list := range l.tls.CRLs() {
+			if !list.NextUpdate.IsZero() && now.After(list.NextUpdate) {
+				out = append(out, fmt.Sprintf("list of %q in %s for listener %s: a new one was due at %s", list.Issuer, list.File, l.cfg.Name, list.NextUpdate.UTC().Format(time.RFC3339)))
 			}
 		}
 	}

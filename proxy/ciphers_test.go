@@ -7,42 +7,12 @@ import (
 	"crypto/x509"
 	"math/big"
 	"net"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/test/harness/tables"
 )
-
-func TestCipherSuiteNames(t *testing.T) {
-	for name, want := range map[string]uint16{
-		"AES128-SHA":                            tls.TLS_RSA_WITH_AES_128_CBC_SHA,
-		"AES128-SHA256":                         tls.TLS_RSA_WITH_AES_128_CBC_SHA256,
-		"AES256-GCM-SHA384":                     tls.TLS_RSA_WITH_AES_256_GCM_SHA384,
-		"DES-CBC3-SHA":                          tls.TLS_RSA_WITH_3DES_EDE_CBC_SHA,
-		"ECDHE-RSA-AES128-SHA":                  tls.TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA,
-		"ECDHE-RSA-DES-CBC3-SHA":                tls.TLS_ECDHE_RSA_WITH_3DES_EDE_CBC_SHA,
-		"ecdhe-ecdsa-aes128-sha256":             tls.TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256,
-		"ECDHE-RSA-CHACHA20-POLY1305":           tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
-		"TLS_RSA_WITH_AES_128_CBC_SHA":          tls.TLS_RSA_WITH_AES_128_CBC_SHA,
-		"TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256": tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
-	} {
-		if ids, err := cipherSuites([]string{name}); err != nil || len(ids) != 1 || ids[0] != want {
-			t.Errorf("%s: %x, %v; want %x", name, ids, err, want)
-		}
-	}
-	for name, hint := range map[string]string{
-		"TLS_AES_128_GCM_SHA256": "always on",
-		"DHE-RSA-AES128-SHA":     "choose from",
-		"RC4-SHA":                "choose from",
-		"":                       "AES128-SHA,",
-	} {
-		if _, err := cipherSuites([]string{"AES128-SHA", name}); err == nil || !strings.Contains(err.Error(), hint) {
-			t.Errorf("%q: %v; want a hint with %q", name, err, hint)
-		}
-	}
-}
 
 // TestOldAndSmallDevices connects a device that knows only RSA key exchange, which Go has off by default, and has room for small records.
 func TestOldAndSmallDevices(t *testing.T) {

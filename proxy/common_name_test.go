@@ -21,7 +21,7 @@ func TestCertificateIsTheIdentity(t *testing.T) {
 	w.AddCluster("west", 1, b.change())
 	w.Assign("pump 7", "west")
 	cfg := testConfig()
-	cfg.Listeners[0].TLS = &TLSConfig{CertFile: cert, KeyFile: key, ClientCAFile: caFile, ClientAuth: clientAuthOptional}
+	cfg.Listeners[0].TLS = &TLSConfig{CertFile: cert, KeyFile: key, ClientCAFile: caFile, ClientAuth: "optional"}
 	g := newTestGateway(t, w, cfg)
 	refused := []byte{0x20, 2, 0, 5}
 	for _, tc := range []struct {

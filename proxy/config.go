@@ -8,14 +8,16 @@ import (
 	"strings"
 	"time"
 
+	"github.com/turnout-mqtt/turnout/proxy/listenertls"
+	"github.com/turnout-mqtt/turnout/proxy/proxyheader"
 	"github.com/turnout-mqtt/turnout/proxy/route"
 )
 
 // PROXY protocol modes of a listener.
 const (
-	ProxyOff     = "off"     // a PROXY header is not MQTT
-	ProxyAccept  = "accept"  // trusted sources may send a header
-	ProxyRequire = "require" // only trusted sources, and each must send a header
+	ProxyOff     = proxyheader.Off
+	ProxyAccept  = proxyheader.Accept
+	ProxyRequire = proxyheader.Require
 )
 
 // Config is the part of the configuration file that is about devices.
@@ -77,23 +79,8 @@ type ListenerConfig struct {
 	WebSocketOrigins []string `yaml:"websocket_origins"`
 }
 
-// TLSConfig names the PEM files of a TLS listener.
-type TLSConfig struct {
-	CertFile string `yaml:"cert_file"`
-	KeyFile  string `yaml:"key_file"`
-	// ClientCAFile names the authorities of client certificates.
-	ClientCAFile string `yaml:"client_ca_file"`
-	// ClientCRLFiles name revocation lists of client certificates, PEM or DER.
-	ClientCRLFiles []string `yaml:"client_crl_files"`
-	// ClientAuth is "off", "optional" or "require"; empty: require with ClientCAFile, else off.
-	ClientAuth string `yaml:"client_auth"`
-	// MinVersion is "1.2" (also when empty) or "1.3".
-	MinVersion string `yaml:"min_version"`
-	// CipherSuites are the cipher suites of TLS 1.2 that devices may use, by the names of Go or OpenSSL; empty: those that Go has on.
-	CipherSuites []string `yaml:"cipher_suites"`
-	// MaxRecordSize limits the TLS records that devices get, in bytes of data; 0: 16384.
-	MaxRecordSize int `yaml:"max_record_size"`
-}
+// TLSConfig is the TLS of a listener.
+type TLSConfig = listenertls.Config
 
 const (
 	defaultConnectTimeout = 10 * time.Second
@@ -211,7 +198,7 @@ func (l *ListenerConfig) validate() error {
 		return fmt.Errorf("address: must be host:port")
 	}
 	if l.TLS != nil {
-		if err := l.TLS.spec().validate(); err != nil {
+		if err := l.TLS.Validate(); err != nil {
 			return err
 		}
 	}

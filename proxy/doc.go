@@ -8,9 +8,9 @@
 //
 // Everything about one device happens on one event loop, without locks. A connection goes through these files:
 //
-//	listener.go            an open address with its certificates (certs.go)
+//	listener.go            an open address with its certificates (package listenertls)
 //	pending.go             pendingConn, a connection until it is refused or becomes a session: stages, deadlines, result
-//	pending_preface.go     PROXY header (proxyheader.go), TLS, WebSocket upgrade
+//	pending_preface.go     PROXY header (package proxyheader), TLS, WebSocket upgrade
 //	pending_connect.go     reading and parsing the CONNECT
 //	pending_route.go       budgets (package budget), device key and decision (package route)
 //	pending_ask.go         asking the operator's registry about an unknown device, under the policy ask

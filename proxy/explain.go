@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+	"github.com/turnout-mqtt/turnout/proxy/proxyheader"
 	"github.com/turnout-mqtt/turnout/proxy/route"
 )
 
@@ -18,4 +19,16 @@ func (g *Gateway) Explain(ask route.ExplainRequest) route.Explanation {
 		e.Steps = append(e.Steps, fmt.Sprintf("The device is told %q: reason code 0x%02X in MQTT 5.0, return code %d in 3.x.", r, r.Code(mqtt.V5), r.Code(mqtt.V311)))
 	}
 	return e
+}
+
+// CertificateNamed returns a verified certificate with this common name, for [Gateway.Explain].
+func CertificateNamed(name string) route.Certificate {
+	var info proxyheader.TLSInfo
+	info.SetCommonName(name)
+	return certificateOf(info)
+}
+
+// certificateOf returns the part of a client certificate that routing uses.
+func certificateOf(info proxyheader.TLSInfo) route.Certificate {
+	return route.Certificate{CommonName: info.CommonName, Odd: info.UnusableName}
 }

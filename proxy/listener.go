@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
 
 	"github.com/turnout-mqtt/turnout/proxy/event"
+	"github.com/turnout-mqtt/turnout/proxy/listenertls"
 	"github.com/turnout-mqtt/turnout/proxy/websocket"
 )
 
@@ -20,13 +22,14 @@ type listener struct {
 	number  uint8 // index in Config.Listeners
 	ln      *event.Listener
 	address atomic.Pointer[netip.AddrPort] // of ln; nil until it is known
-	tls     *deviceTLS                     // nil: plain
+	tls     *listenertls.Server            // nil: plain
 	upgrade websocket.Options
 	trusted []netip.Prefix
 	results map[result]prometheus.Counter
 	errors  prometheus.Counter
 	// tlsFailures is nil for a plain listener.
 	tlsFailures tlsFailures
+	logRevoked  rate.Sometimes
 }
 
 // newListener prepares a listener and reads its certificate files.
@@ -40,10 +43,11 @@ func newListener(cfg ListenerConfig, number int, g *Gateway) (*listener, error) 
 		return nil, err
 	}
 	if cfg.TLS != nil {
-		if l.tls, err = newDeviceTLS(cfg.TLS.spec()); err != nil {
+		if l.tls, err = listenertls.Load(*cfg.TLS); err != nil {
 			return nil, err
 		}
 		l.tlsFailures = g.metrics.tlsFailures(cfg.Name)
+		l.logRevoked.Interval = 10 * time.Second
 	}
 	return l, nil
 }

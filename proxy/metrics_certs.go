@@ -27,7 +27,7 @@ func (c *certCollector) Collect(ch chan<- prometheus.Metric) {
 		if l.tls == nil {
 			continue
 		}
-		ends := l.tls.notAfter()
+		ends := l.tls.Chain()[0].NotAfter
 		ch <- prometheus.MustNewConstMetric(c.desc, prometheus.GaugeValue, float64(ends.Unix()), l.cfg.Name)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 	"github.com/turnout-mqtt/turnout/proxy/event"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+	"github.com/turnout-mqtt/turnout/proxy/proxyheader"
 	"github.com/turnout-mqtt/turnout/proxy/route"
 )
 
@@ -48,7 +49,7 @@ type pendingConn struct {
 	deadline time.Time      // for the CONNECT, then for the CONNACK
 	remote   netip.AddrPort // address of the device, from the PROXY header if there was one
 
-	tls tlsFacts // about the device's TLS, whether it ends here or at the load balancer
+	tls proxyheader.TLSInfo // about the device's TLS, whether it ends here or at the load balancer
 
 	in []byte // an incomplete header or CONNECT
 
@@ -271,7 +272,7 @@ func (p *pendingConn) debugging() bool { return p.g.log.Enabled(context.Backgrou
 
 // logEnd logs a device that did not get a session. If its CONNECT came and can be read, the log shows the client identifier, but no secret.
 func (p *pendingConn) logEnd(res result) {
-	about := []any{"listener", p.listener.cfg.Name, "remote", p.deviceAddr().String(), "sni", p.tls.sni, "result", string(res)}
+	about := []any{"listener", p.listener.cfg.Name, "remote", p.deviceAddr().String(), "sni", p.tls.ServerName, "result", string(res)}
 	if c, err := mqtt.ParseConnect(p.packet, false); err == nil {
 		about = append(about, "connect", c)
 	}

@@ -62,7 +62,7 @@ func (p *pendingConn) ask(policy *fsm.Policy, key fsm.DeviceKey, c *mqtt.Connect
 	p.dev.Resume()
 	post := p.poster()
 	p.g.registry.Ask(Question{
-		Policy: *policy, Key: key, ClientID: shown(c.ClientID), Username: shown(c.Username), CommonName: p.tls.certificate().CommonName,
+		Policy: *policy, Key: key, ClientID: shown(c.ClientID), Username: shown(c.Username), CommonName: p.tls.CommonName,
 		ServerName: shown([]byte(from.ServerName)), Listener: from.Listener, Source: from.Source, Protocol: p.version, Deadline: time.Now().Add(wait),
 	}, func(a Answer) {
 		post(func() { p.answered(a) })

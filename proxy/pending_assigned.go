@@ -36,9 +36,9 @@ func (p *pendingConn) adoptAssignedID() (waits bool) {
 	if v.Identity == nil {
 		return false
 	}
-	key, req, _ := v.Identity.Request(p.ls.keyBytes[:0], &c, p.tls.certificate(), v.Topology.Settings.Secret, rand.Uint64())
+	key, req, _ := v.Identity.Request(p.ls.keyBytes[:0], &c, certificateOf(p.tls), v.Topology.Settings.Secret, rand.Uint64())
 	if v.HasRules() {
-		p.ls.facts.Describe(&c, key, p.tls.certificate(), p.origin())
+		p.ls.facts.Describe(&c, key, certificateOf(p.tls), p.origin())
 		req.Facts = &p.ls.facts
 	}
 	if !req.Keyed || string(key) == string(p.key) {

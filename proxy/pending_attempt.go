@@ -9,6 +9,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/proxy/cause"
 	"github.com/turnout-mqtt/turnout/proxy/event"
+	"github.com/turnout-mqtt/turnout/proxy/proxyheader"
 )
 
 // connectToNode begins with the first candidate.
@@ -96,7 +97,7 @@ func (p *pendingConn) dial(to netip.AddrPort) bool {
 	p.attempt.conn, p.attempt.lastHeard = conn, p.ls.loop.Now()
 	spec := &p.decision.Cluster.Spec
 	if spec.ProxyProtocol != "" {
-		_ = conn.Write(appendProxyHeader(nil, p.deviceAddr(), p.listener.destination(), p.tls)) // the next call returns the error again
+		_ = conn.Write(proxyheader.Append(nil, p.deviceAddr(), p.listener.destination(), p.tls)) // the next call returns the error again
 	}
 	if spec.TLS == nil {
 		p.sendConnect()

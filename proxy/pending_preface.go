@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/turnout-mqtt/turnout/proxy/event"
+	"github.com/turnout-mqtt/turnout/proxy/proxyheader"
 	"github.com/turnout-mqtt/turnout/proxy/websocket"
 )
 
@@ -25,18 +26,18 @@ func (p *pendingConn) expectProxyHeader() {
 
 func (p *pendingConn) readProxyHeader() {
 	p.readUntil(func(b []byte) bool {
-		h, consumed, err := parseProxyHeader(b, p.listener.cfg.ProxyProtocol)
+		h, consumed, err := proxyheader.Parse(b, p.listener.cfg.ProxyProtocol)
 		switch {
-		case errors.Is(err, errNeedMore):
+		case errors.Is(err, proxyheader.ErrIncomplete):
 			return false
-		case err != nil && !errors.Is(err, errNoProxy):
+		case err != nil && !errors.Is(err, proxyheader.ErrAbsent):
 			p.finish(resultProxyHeader)
 			return true
 		}
-		if h.source.IsValid() {
-			p.remote = h.source
+		if h.Source.IsValid() {
+			p.remote = h.Source
 		}
-		p.tls = h.tlsFacts
+		p.tls = h.TLSInfo
 		if rest := b[consumed:]; len(rest) > 0 {
 			p.dev.Unread(rest)
 		}
@@ -55,18 +56,18 @@ func (p *pendingConn) startTLS() {
 	}
 	p.stage = stageTLS
 	p.dev.SetHandler(p)
-	p.dev.StartTLS(p.listener.tls.config(), true, p.deadline, p.tlsDone)
+	p.dev.StartTLS(p.listener.tls.TLSConfig(), true, p.deadline, p.tlsDone)
 }
 
 func (p *pendingConn) tlsDone(state *tls.ConnectionState, err error) {
 	switch {
 	case p.stage != stageTLS:
 	case err == nil:
-		p.tls = factsOf(state)
+		p.tls = proxyheader.TLSInfoOf(state)
 		p.dev.LimitRecords(p.listener.cfg.TLS.MaxRecordSize)
 		p.gotBytes = false
 		p.startWebSocket()
-	case p.revoked(err):
+	case p.endIfRevoked(err):
 	case errors.Is(err, event.ErrHandshakeTimeout):
 		p.finish(resultTimeout)
 	case errors.Is(err, event.ErrHandshakeOusted):

@@ -33,10 +33,10 @@ func (p *pendingConn) route(c *mqtt.Connect) bool {
 			return false
 		}
 		p.index = g.tables.Index()
-		key, req, _ = v.Identity.Request(p.ls.keyBytes[:0], c, p.tls.certificate(), v.Topology.Settings.Secret, random) // without a key the device is still routed
+		key, req, _ = v.Identity.Request(p.ls.keyBytes[:0], c, certificateOf(p.tls), v.Topology.Settings.Secret, random) // without a key the device is still routed
 		req.Device, req.Found = g.tables.Lookup(key)
 		if v.HasRules() {
-			p.ls.facts.Describe(c, key, p.tls.certificate(), p.origin())
+			p.ls.facts.Describe(c, key, certificateOf(p.tls), p.origin())
 			req.Facts = &p.ls.facts
 		}
 		if g.tables.Topology() == v.Topology {
@@ -78,7 +78,7 @@ func (p *pendingConn) route(c *mqtt.Connect) bool {
 
 // origin returns what routing rules can match of the connection.
 func (p *pendingConn) origin() route.Origin {
-	return route.Origin{Listener: p.listener.cfg.Name, ServerName: strings.ToLower(p.tls.sni), Source: p.deviceAddr().Addr()}
+	return route.Origin{Listener: p.listener.cfg.Name, ServerName: strings.ToLower(p.tls.ServerName), Source: p.deviceAddr().Addr()}
 }
 
 // waitForView routes the CONNECT again when routing rules have been compiled or more hash rings built. That is rare and takes milliseconds; a second after

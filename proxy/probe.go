@@ -12,6 +12,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+	"github.com/turnout-mqtt/turnout/proxy/proxyheader"
 )
 
 // probeTimeout bounds one probe.
@@ -63,7 +64,7 @@ func (g *Gateway) dialNode(ctx context.Context, c *fsm.Cluster, n fsm.Node) (net
 	}
 	if c.Spec.ProxyProtocol != fsm.ProxyNone {
 		from, _ := netip.ParseAddrPort(conn.LocalAddr().String())
-		if _, err := conn.Write(appendProxyHeader(nil, from, to, tlsFacts{})); err != nil {
+		if _, err := conn.Write(proxyheader.Append(nil, from, to, proxyheader.TLSInfo{})); err != nil {
 			conn.Close()
 			return nil, err
 		}

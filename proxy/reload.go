@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/listenertls"
 )
 
 // CheckFiles reads the files that the listeners name, as New does.
@@ -13,7 +14,7 @@ func CheckFiles(c Config) error {
 	var errs []error
 	for _, l := range c.Listeners {
 		if l.TLS != nil {
-			if _, err := newDeviceTLS(l.TLS.spec()); err != nil {
+			if _, err := listenertls.Load(*l.TLS); err != nil {
 				errs = append(errs, fmt.Errorf("listener %q: %w", l.Name, err))
 			}
 		}
@@ -40,11 +41,11 @@ func (g *Gateway) Files(each func(what string, reload func() error, paths ...str
 		}
 		what := fmt.Sprintf("listener %q", l.cfg.Name)
 		each(what, func() error {
-			if err := l.tls.reload(); err != nil {
+			if err := l.tls.Reload(); err != nil {
 				return fmt.Errorf("%s: %w", what, err)
 			}
 			return nil
-		}, l.tls.spec.files()...)
+		}, l.cfg.TLS.Paths()...)
 	}
 	topology := g.views.get().Topology
 	g.brokers.files(func(cluster fsm.ClusterID, reload func() error, paths ...string) {

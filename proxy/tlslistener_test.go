@@ -57,11 +57,11 @@ func (v *brokerConn) said(t *testing.T) (h *proxyproto.Header, sni, cn, version 
 func TestClientAuth(t *testing.T) {
 	ca, other := newAuthority(t, "devices"), newAuthority(t, "strangers")
 	caFile := ca.write("ca.pem", "CERTIFICATE", ca.pair.Certificate[0])
-	for _, auth := range []string{clientAuthOff, clientAuthOptional, clientAuthRequire} {
+	for _, auth := range []string{"off", "optional", "require"} {
 		cfg := everyKind(ca, func(l *ListenerConfig) {
 			if l.TLS != nil {
 				l.TLS.ClientAuth = auth
-				if auth != clientAuthOff {
+				if auth != "off" {
 					l.TLS.ClientCAFile = caFile
 				}
 			}
@@ -82,11 +82,11 @@ func TestClientAuth(t *testing.T) {
 			from string // client_auth from which on the device is turned away; "" never
 			cn   string
 		}{
-			{"none", nil, "mqtt.example.com", clientAuthRequire, ""},
-			{"none, no SNI", nil, "", clientAuthRequire, ""},
+			{"none", nil, "mqtt.example.com", "require", ""},
+			{"none, no SNI", nil, "", "require", ""},
 			{"good", []tls.Certificate{ca.client("meter-7", time.Time{})}, "mqtt.example.com", "", "meter-7"},
-			{"expired", []tls.Certificate{ca.client("meter-7", time.Now().Add(-time.Minute))}, "mqtt.example.com", clientAuthOptional, ""},
-			{"of another authority", []tls.Certificate{other.client("meter-7", time.Time{})}, "mqtt.example.com", clientAuthOptional, ""},
+			{"expired", []tls.Certificate{ca.client("meter-7", time.Now().Add(-time.Minute))}, "mqtt.example.com", "optional", ""},
+			{"of another authority", []tls.Certificate{other.client("meter-7", time.Time{})}, "mqtt.example.com", "optional", ""},
 		} {
 			for _, kind := range []string{"tls", "wss"} {
 				for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
@@ -103,7 +103,7 @@ func TestClientAuth(t *testing.T) {
 						}
 						seen := len(b.seen())
 						d, err := p.come(kind, entry{tls: c})
-						if tc.from == auth || tc.from == clientAuthOptional && auth == clientAuthRequire {
+						if tc.from == auth || tc.from == "optional" && auth == "require" {
 							if err == nil { // TLS 1.3: the answer to the certificate comes with the first read
 								_, _ = d.Write(packet5("a"))
 								_, err = d.Read(make([]byte, 1))
@@ -122,7 +122,7 @@ func TestClientAuth(t *testing.T) {
 						expect(t, d, accept5)
 						h, sni, cn, name := b.seen()[seen].said(t)
 						want := tc.cn
-						if auth == clientAuthOff {
+						if auth == "off" {
 							want = ""
 						}
 						if cn != want || sni != tc.sni || h.SourceAddr.String() != d.tcp.LocalAddr().String() || h.DestinationAddr.String() != d.tcp.RemoteAddr().String() {

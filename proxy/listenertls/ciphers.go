@@ -1,4 +1,4 @@
-package proxy
+package listenertls
 
 import (
 	"crypto/tls"
@@ -8,16 +8,17 @@ import (
 	"strings"
 )
 
-// opensslName turns the name that Go and RFC 5246 use into that of OpenSSL: TLS_RSA_WITH_AES_128_CBC_SHA is AES128-SHA there.
+// opensslName turns the name that Go and RFC 5246 use into that of OpenSSL: TLS_RSA_WITH_AES_128_CBC_SHA is AES128-SHA
+// there.
 var opensslName = strings.NewReplacer("TLS_RSA_WITH_", "", "TLS_", "", "_WITH_", "-", "AES_", "AES", "3DES_EDE_CBC", "DES-CBC3", "_CBC", "",
 	"CHACHA20_POLY1305_SHA256", "CHACHA20-POLY1305", "_", "-")
 
-// cipherSuites returns the ids of cipher suites of TLS 1.2. A name may be that of Go or that of OpenSSL. Without names the result is nil, which
-// stands for the library's choice.
-func cipherSuites(names []string) ([]uint16, error) {
+// parseCipherSuites returns the ids of cipher suites of TLS 1.2. A name may be that of Go or that of OpenSSL. Without
+// names the result is nil, which stands for the library's choice.
+func parseCipherSuites(names []string) ([]uint16, error) {
 	var ids []uint16
 	for _, name := range names {
-		id, err := cipherSuite(strings.ToUpper(name))
+		id, err := parseCipherSuite(strings.ToUpper(name))
 		if err != nil {
 			return nil, fmt.Errorf("%q %w", name, err)
 		}
@@ -26,7 +27,7 @@ func cipherSuites(names []string) ([]uint16, error) {
 	return ids, nil
 }
 
-func cipherSuite(name string) (uint16, error) {
+func parseCipherSuite(name string) (uint16, error) {
 	var known []string
 	for _, s := range slices.Concat(tls.CipherSuites(), tls.InsecureCipherSuites()) {
 		switch openssl := opensslName.Replace(s.Name); {

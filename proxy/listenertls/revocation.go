@@ -1,4 +1,4 @@
-package proxy
+package listenertls
 
 import (
 	"bytes"
@@ -18,40 +18,41 @@ import (
 // maxCRLBytes bounds a file with revocation lists: a million certificates take 35 MB.
 const maxCRLBytes = 64 << 20
 
-// revocations are the client certificates that the authorities of a listener have revoked (RFC 5280 §5). An authority names a certificate by its serial
-// number. An authority without a list has revoked nothing.
+// revocations are the client certificates that the authorities of a listener have revoked (RFC 5280 §5). An authority
+// names a certificate by its serial number. An authority without a list has revoked nothing.
 type revocations struct {
 	serials map[string]map[string]struct{} // by the name of the authority, DER, and the serial number, big-endian
-	lists   []revocationList
+	lists   []CRL
 }
 
-// revocationList is one list of a file.
-type revocationList struct {
-	file   string
-	issuer string
-	next   time.Time // when the authority publishes the next one at the latest; zero if it does not say
+// CRL is one list of a file.
+type CRL struct {
+	File       string
+	Issuer     string
+	NextUpdate time.Time // when the authority publishes the next one at the latest; zero if it does not say
 }
 
-// revokedError is why a handshake failed.
-type revokedError struct{ certificate *x509.Certificate }
+// RevokedError is why a handshake failed.
+type RevokedError struct{ Certificate *x509.Certificate }
 
-func (e *revokedError) Error() string {
-	return fmt.Sprintf("the certificate with the serial number %x was revoked", e.certificate.SerialNumber)
+func (e *RevokedError) Error() string {
+	return fmt.Sprintf("the certificate with the serial number %x was revoked", e.Certificate.SerialNumber)
 }
 
-// loadRevocations reads all lists. Each must be signed by one of the authorities. Errors name the file. A list that should have been replaced by now
-// is taken: what it revokes stays revoked, and a gateway that did not start because of it would turn away all devices.
+// loadRevocations reads all lists. Each must be signed by one of the authorities. Errors name the file. A list that
+// should have been replaced by now is taken: what it revokes stays revoked, and a gateway that did not start because of
+// it would turn away all devices.
 func loadRevocations(files []string, authorities []*x509.Certificate) (*revocations, error) {
 	r := &revocations{serials: map[string]map[string]struct{}{}}
 	for _, file := range files {
-		if err := r.load(file, authorities); err != nil {
+		if err := r.loadFile(file, authorities); err != nil {
 			return nil, fmt.Errorf("load client_crl_files: %s: %w", file, err)
 		}
 	}
 	return r, nil
 }
 
-func (r *revocations) load(file string, authorities []*x509.Certificate) error {
+func (r *revocations) loadFile(file string, authorities []*x509.Certificate) error {
 	info, err := os.Stat(file)
 	switch {
 	case err != nil:
@@ -80,7 +81,7 @@ func (r *revocations) load(file string, authorities []*x509.Certificate) error {
 		if err != nil {
 			return errors.New("is no revocation list in PEM or DER")
 		}
-		if err := r.add(file, list, authorities); err != nil {
+		if err := r.addList(file, list, authorities); err != nil {
 			return err
 		}
 	}
@@ -93,7 +94,7 @@ var (
 	otherIssuer = asn1.ObjectIdentifier{2, 5, 29, 29}
 )
 
-func (r *revocations) add(file string, list *x509.RevocationList, authorities []*x509.Certificate) error {
+func (r *revocations) addList(file string, list *x509.RevocationList, authorities []*x509.Certificate) error {
 	signed := slices.ContainsFunc(authorities, func(ca *x509.Certificate) bool {
 		return bytes.Equal(ca.RawSubject, list.RawIssuer) && list.CheckSignatureFrom(ca) == nil
 	})
@@ -118,41 +119,27 @@ func (r *revocations) add(file string, list *x509.RevocationList, authorities []
 		}
 		serials[string(entry.SerialNumber.Bytes())] = struct{}{}
 	}
-	r.lists = append(r.lists, revocationList{file: file, issuer: list.Issuer.String(), next: list.NextUpdate})
+	r.lists = append(r.lists, CRL{File: file, Issuer: list.Issuer.String(), NextUpdate: list.NextUpdate})
 	return nil
 }
 
-// verify is called for every handshake with a certificate that is valid otherwise. One chain without a revoked certificate is enough.
-func (r *revocations) verify(state tls.ConnectionState) error {
+// verifyConnection is called for every handshake with a certificate that is valid otherwise. One chain without a
+// revoked certificate is enough.
+func (r *revocations) verifyConnection(state tls.ConnectionState) error {
 	var revoked error
 	for _, chain := range state.VerifiedChains {
-		if revoked = r.check(chain); revoked == nil {
+		if revoked = r.checkChain(chain); revoked == nil {
 			return nil
 		}
 	}
 	return revoked
 }
 
-func (r *revocations) check(chain []*x509.Certificate) error {
+func (r *revocations) checkChain(chain []*x509.Certificate) error {
 	for _, cert := range chain {
 		if _, ok := r.serials[string(cert.RawIssuer)][string(cert.SerialNumber.Bytes())]; ok {
-			return &revokedError{cert}
+			return &RevokedError{cert}
 		}
 	}
 	return nil
-}
-
-// revoked ends the connection of a device whose certificate was revoked. It returns false for any other error of a handshake.
-func (p *pendingConn) revoked(err error) bool {
-	var revoked *revokedError
-	if !errors.As(err, &revoked) {
-		return false
-	}
-	p.listener.tls.logRevoked.Do(func() { // a refused device comes back again and again
-		c := revoked.certificate
-		p.g.log.Warn("device refused: its certificate was revoked", "listener", p.listener.cfg.Name, "remote", p.deviceAddr().String(),
-			"common_name", c.Subject.CommonName, "serial", fmt.Sprintf("%x", c.SerialNumber), "issuer", c.Issuer.String())
-	})
-	p.finish(resultTLSRevoked)
-	return true
 }

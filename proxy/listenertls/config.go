@@ -1,0 +1,92 @@
+package listenertls
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+)
+
+// Values of client_auth.
+const (
+	clientAuthOff      = "off"      // no certificate is asked for
+	clientAuthOptional = "optional" // one that is sent must be valid
+	clientAuthRequire  = "require"  // there must be a valid one
+)
+
+// Config names the PEM files of a TLS listener.
+type Config struct {
+	CertFile string `yaml:"cert_file"`
+	KeyFile  string `yaml:"key_file"`
+	// ClientCAFile names the authorities of client certificates.
+	ClientCAFile string `yaml:"client_ca_file"`
+	// ClientCRLFiles name revocation lists of client certificates, PEM or DER.
+	ClientCRLFiles []string `yaml:"client_crl_files"`
+	// ClientAuth is "off", "optional" or "require"; empty: require with ClientCAFile, else off.
+	ClientAuth string `yaml:"client_auth"`
+	// MinVersion is "1.2" (also when empty) or "1.3".
+	MinVersion string `yaml:"min_version"`
+	// CipherSuites are the cipher suites of TLS 1.2 that devices may use, by the names of Go or OpenSSL; empty: those that Go has on.
+	CipherSuites []string `yaml:"cipher_suites"`
+	// MaxRecordSize limits the TLS records that devices get, in bytes of data; 0: 16384.
+	MaxRecordSize int `yaml:"max_record_size"`
+}
+
+// Validate checks the values and reads no files. Errors name the field and what it may be.
+func (c Config) Validate() error {
+	if c.CertFile == "" || c.KeyFile == "" {
+		return errors.New("tls: needs cert_file and key_file")
+	}
+	switch c.ClientAuth {
+	case "", clientAuthOff:
+	case clientAuthOptional, clientAuthRequire:
+		if c.ClientCAFile == "" {
+			return fmt.Errorf("tls.client_auth: %q needs client_ca_file", c.ClientAuth)
+		}
+	default:
+		return fmt.Errorf("tls.client_auth: must be %q, %q or %q", clientAuthOff, clientAuthOptional, clientAuthRequire)
+	}
+	if len(c.ClientCRLFiles) > 0 && c.clientAuthType() == tls.NoClientCert {
+		return errors.New("tls.client_crl_files: needs client_ca_file, and client_auth must not be off")
+	}
+	switch c.MinVersion {
+	case "", "1.2", "1.3":
+	default:
+		return errors.New(`tls.min_version: must be "1.2" or "1.3"`)
+	}
+	if c.MaxRecordSize != 0 && (c.MaxRecordSize < 512 || c.MaxRecordSize > 16384) {
+		return errors.New("tls.max_record_size: must be 512 to 16384 bytes")
+	}
+	if len(c.CipherSuites) > 0 && c.MinVersion == "1.3" {
+		return errors.New(`tls.cipher_suites: are those of TLS 1.2, which min_version "1.3" switches off`)
+	}
+	if _, err := parseCipherSuites(c.CipherSuites); err != nil {
+		return fmt.Errorf("tls.cipher_suites: %w", err)
+	}
+	return nil
+}
+
+// Paths returns the files that a Server reads.
+func (c Config) Paths() []string {
+	if c.clientAuthType() == tls.NoClientCert {
+		return []string{c.CertFile, c.KeyFile}
+	}
+	return append([]string{c.CertFile, c.KeyFile, c.ClientCAFile}, c.ClientCRLFiles...)
+}
+
+// clientAuthType is client_auth with its default.
+func (c Config) clientAuthType() tls.ClientAuthType {
+	switch {
+	case c.ClientAuth == clientAuthOptional:
+		return tls.VerifyClientCertIfGiven
+	case c.ClientAuth == clientAuthRequire, c.ClientAuth == "" && c.ClientCAFile != "":
+		return tls.RequireAndVerifyClientCert
+	}
+	return tls.NoClientCert
+}
+
+func (c Config) minVersion() uint16 {
+	if c.MinVersion == "1.3" {
+		return tls.VersionTLS13
+	}
+	return tls.VersionTLS12
+}
