@@ -136,7 +136,7 @@ func FuzzReadSnapshot(f *testing.F) {
 			return
 		}
 		p := &pinned{index: 1 << 20, topo: topo, devices: newDeviceTable(hashKeyOf(topo.Settings.Secret))}
-		if topo.Index > p.index || p.readRows(b, math.MaxInt) != nil {
+		if topo.Index > p.index || p.readRows(b, math.MaxInt, nil) != nil {
 			return
 		}
 		s := &sink{room: -1}

@@ -13,8 +13,8 @@ import (
 // It is for backups alone. What Raft restores was applied, perhaps by a release with other bounds, and is never refused for it.
 func (t *Topology) restorable(inForce Features, identity func(string) error) error {
 	s := t.Settings
-	seed := s
-	seed.Expiry = ExpirySettings{} // which no Init may have
+	// Init accepts only what a new cluster may begin with. So it gets the values that never change, and PutSettings all others.
+	seed := Settings{ClusterID: s.ClusterID, Secret: s.Secret, Identity: s.Identity, Unknown: Policy{Kind: PolicyRefuse}}
 	settings := &PutSettings{Identity: &s.Identity, Unknown: &s.Unknown, Closing: &ClosingChange{PerSecond: &s.Closing.PerSecond}}
 	if e := s.Expiry; e != (ExpirySettings{}) {
 		settings.Expiry = &ExpiryChange{Days: &e.Days, Never: &e.Never, PerDay: &e.PerDay}

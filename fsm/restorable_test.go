@@ -3,6 +3,7 @@ package fsm
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"strings"
 	"testing"
@@ -20,6 +21,7 @@ func changed(t *testing.T, w *world, change func(*Topology)) []byte {
 	}
 	change(topo)
 	c.topo.Store(topo)
+	c.setDevices(c.devices.rekeyed(hashKeyOf(topo.Settings.Secret)))
 	return snapshot(t, c.Tables)
 }
 
@@ -29,13 +31,19 @@ func TestRestoreRefusesWhatNobodyCouldPropose(t *testing.T) {
 	w.must(&RaiseFeatures{Level: LatestFeatures})
 	onto, index := w.Topology(), w.Index()+1000
 	notATemplate := errors.New("no template")
+	checkIdentity := func(s string) error {
+		if s != onto.Settings.Identity {
+			return notATemplate
+		}
+		return nil
+	}
 	take := func(data []byte) error {
-		_, err := Rebase{Onto: onto, Index: index, CheckIdentity: func(s string) error {
-			if s != onto.Settings.Identity {
-				return notATemplate
-			}
-			return nil
-		}}.Copy(bytes.NewReader(data), io.Discard)
+		_, err := Rebase{Onto: onto, Index: index, CheckIdentity: checkIdentity}.Copy(bytes.NewReader(data), io.Discard)
+		_, inspected := InspectBackup(bytes.NewReader(data), checkIdentity)
+		_, checked := CheckBackup(bytes.NewReader(data), checkIdentity)
+		if fmt.Sprint(inspected) != fmt.Sprint(err) || fmt.Sprint(checked) != fmt.Sprint(err) {
+			t.Errorf("restore says %v, InspectBackup %v, CheckBackup %v", err, inspected, checked)
+		}
 		return err
 	}
 	if err := take(changed(t, w, func(*Topology) {})); err != nil {
@@ -121,5 +129,23 @@ func TestRestoreTakesTheLargestCluster(t *testing.T) {
 	})
 	if _, err := (Rebase{Onto: w.Topology(), Index: w.Index() + 1000}).Copy(bytes.NewReader(data), io.Discard); err != nil {
 		t.Error(err)
+	}
+}
+
+// A restore keeps one record for a key that comes twice, and refuses the checksum. Counting alone must refuse it too.
+func TestRowCounterRefusesRepeatedKeys(t *testing.T) {
+	w := populated(t)
+	devices := all(w.Tables, DeviceFilter{}, 10)
+	var counter rowCounter
+	table := newDeviceTable(w.devices.key)
+	for _, d := range devices {
+		if !counter.count(table, d.Key, row{}) {
+			t.Fatalf("%q is refused in the order of a listing", d.Key)
+		}
+	}
+	for _, d := range devices {
+		if counter.count(table, d.Key, row{}) {
+			t.Errorf("%q is counted twice", d.Key)
+		}
 	}
 }

@@ -200,7 +200,10 @@ func InspectSnapshot(r io.Reader) (SnapshotInfo, error) {
 }
 
 // readSnapshot reads a whole snapshot of a feature level that is known.
-func readSnapshot(r io.Reader, knows Features) (*pinned, error) {
+func readSnapshot(r io.Reader, knows Features) (*pinned, error) { return decodeSnapshot(r, knows, nil) }
+
+// decodeSnapshot is readSnapshot. With a counter it checks the device records and drops them.
+func decodeSnapshot(r io.Reader, knows Features, counter *rowCounter) (*pinned, error) {
 	var magic [8]byte
 	if _, err := io.ReadFull(r, magic[:]); err != nil {
 		return nil, fmt.Errorf("read snapshot: %w", err)
@@ -232,7 +235,7 @@ func readSnapshot(r io.Reader, knows Features) (*pinned, error) {
 		return nil, NewError(CodeInvalid, "", "snapshot holds a topology later than itself")
 	}
 	p := &pinned{index: h.Index, topo: topo, devices: newDeviceTable(hashKeyOf(topo.Settings.Secret))}
-	if err := p.readRows(b, h.Devices); err != nil {
+	if err := p.readRows(b, h.Devices, counter); err != nil {
 		return nil, fmt.Errorf("read snapshot rows: %w", err)
 	}
 	if err := p.readChanges(b, h.Changes); err != nil {
@@ -255,7 +258,7 @@ func readSnapshot(r io.Reader, knows Features) (*pinned, error) {
 }
 
 // readRows reads rows up to their end, most of them at most.
-func (p *pinned) readRows(b *bufio.Reader, most int) error {
+func (p *pinned) readRows(b *bufio.Reader, most int, counter *rowCounter) error {
 	var fixed [rowBytes]byte
 	var key [MaxKeyBytes]byte
 	for {
@@ -303,7 +306,11 @@ func (p *pinned) readRows(b *bufio.Reader, most int) error {
 		if !p.fits(r) || !utf8.Valid(key[:n]) {
 			return NewError(CodeInvalid, "", "device record that these tables cannot hold")
 		}
-		p.devices.put(DeviceKey(unsafe.String(&key[0], n)), r) // which copies it
+		if key := DeviceKey(unsafe.String(&key[0], n)); counter == nil {
+			p.devices.put(key, r) // which copies it
+		} else if !counter.count(p.devices, key, r) {
+			return NewError(CodeInvalid, "", "snapshot holds device records out of order")
+		}
 	}
 }
 

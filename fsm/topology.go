@@ -204,7 +204,7 @@ func (t *Topology) fits(c *Cluster) bool {
 		last = n.ID
 	}
 	for _, n := range c.Former {
-		if n.ID == 0 || n.ID > t.lastNode || t.nodes[n.ID] != nil || slices.ContainsFunc(c.Nodes, func(m Node) bool { return m.ID == n.ID }) {
+		if n.ID == 0 || n.ID > t.lastNode || t.nodes.find(n.ID) != nil || slices.ContainsFunc(c.Nodes, func(m Node) bool { return m.ID == n.ID }) {
 			return false
 		}
 	}

@@ -45,7 +45,7 @@ func InspectBackup(path string) (BackupInfo, error) {
 		return BackupInfo{}, fmt.Errorf("open backup: %w", err)
 	}
 	defer f.Close()
-	b, err := backup.Inspect(f)
+	b, err := backup.Inspector{CheckIdentity: checkIdentity}.Inspect(f)
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("%s: %w", path, plainError(err))
 	}
@@ -57,6 +57,19 @@ func InspectBackup(path string) (BackupInfo, error) {
 		info.Clusters = append(info.Clusters, ClusterCount{Name: string(c.Cluster), Nodes: c.Nodes, Devices: c.Devices})
 	}
 	return info, nil
+}
+
+// verifyBackup makes the checks of a restore with little memory. Of tables from a later release it can compare only the
+// checksum, so that this release's command line still saves the backups of newer gateways.
+func verifyBackup(f io.ReadSeeker) (backup.Header, error) {
+	info, err := backup.Inspector{CheckIdentity: checkIdentity, Streaming: true}.Inspect(f)
+	if fsm.CodeOf(err) != fsm.CodeUnsupported {
+		return info.Header, err
+	}
+	if _, err := f.Seek(0, io.SeekStart); err != nil {
+		return info.Header, err
+	}
+	return backup.Verify(f)
 }
 
 // plainError leaves of an error of the tables what people read.
@@ -94,7 +107,7 @@ func WriteBackup(dir string, write func(io.Writer) error, nameOf func(client.Bac
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return "", b, fmt.Errorf("read backup: %w", err)
 	}
-	h, err := backup.Verify(f)
+	h, err := verifyBackup(f)
 	if err != nil {
 		return "", b, fmt.Errorf("verify backup: %w", plainError(err))
 	}
@@ -125,7 +138,7 @@ type BackupFile struct {
 	Damage string        `json:"damage,omitempty"` // why it is not whole
 }
 
-// ListBackups reads every scheduled backup in a directory and verifies its checksum, oldest first by name.
+// ListBackups reads every scheduled backup in a directory and verifies it, oldest first by name.
 func ListBackups(dir string) ([]BackupFile, error) {
 	names, err := backupNames(dir)
 	if err != nil {
@@ -149,7 +162,7 @@ func backupFile(dir, name string) BackupFile {
 	if info, err := f.Stat(); err == nil {
 		b.Bytes = info.Size()
 	}
-	h, err := backup.Verify(f)
+	h, err := verifyBackup(f)
 	b.Backup = backupJSON(h)
 	if err != nil {
 		b.Damage = plainError(err).Error()

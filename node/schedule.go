@@ -46,6 +46,28 @@ func (c BackupConfig) validate() error {
 	return errors.Join(errs...)
 }
 
+// checkDir reports why this process could not keep backups in Dir. A gateway starts anyway and raises an alarm, because
+// devices must not depend on the backup storage.
+func (c BackupConfig) checkDir() error {
+	if c.Dir == "" {
+		return nil
+	}
+	_, err := os.ReadDir(c.Dir)
+	if err == nil {
+		var probe *os.File
+		if probe, err = os.CreateTemp(c.Dir, partialPrefix+"*"+partialSuffix); err == nil {
+			probe.Close()
+			os.Remove(probe.Name()) // storage that forbids deletion still takes backups
+			return nil
+		}
+	}
+	if path, ok := errors.AsType[*fs.PathError](err); ok {
+		err = path.Err
+	}
+	return fmt.Errorf("backup.dir: cannot write backups to %s: %w; it must be a directory that the gateway's user may write",
+		c.Dir, err)
+}
+
 // Names of scheduled backups: turnout-<cluster of gateways>-<time in UTC>-<index>.backup.
 const (
 	backupPrefix = "turnout-"

@@ -30,14 +30,29 @@ type Info struct {
 	SHA256 string // of the container up to the sum, in hexadecimal
 }
 
-// Inspect verifies everything about a backup. It needs as much memory as the tables do.
-func Inspect(r io.Reader) (Info, error) {
+// Inspector makes the checks of a restore, except those that depend on the cluster of gateways that restores.
+type Inspector struct {
+	CheckIdentity func(string) error // as in RestoreOptions
+	// Streaming checks the device records without keeping them, and leaves Info.Tables.ByCluster empty. Otherwise an
+	// inspection needs as much memory as the tables do.
+	Streaming bool
+}
+
+// Inspect verifies a backup with the zero [Inspector].
+func Inspect(r io.Reader) (Info, error) { return Inspector{}.Inspect(r) }
+
+// Inspect reads a whole backup and describes it. With an error, the result still has the header if that was readable.
+func (i Inspector) Inspect(r io.Reader) (Info, error) {
 	b, err := newReader(bufio.NewReaderSize(r, bufferBytes))
 	if err != nil {
 		return Info{}, err
 	}
 	info := Info{Header: b.Header}
-	if info.Tables, err = fsm.InspectSnapshot(b); err != nil {
+	readTables := fsm.InspectBackup
+	if i.Streaming {
+		readTables = fsm.CheckBackup
+	}
+	if info.Tables, err = readTables(b, i.CheckIdentity); err != nil {
 		return info, tablesError(b, err)
 	}
 	if err := b.verify(); err != nil {
