@@ -3,6 +3,8 @@ package proxy
 import (
 	"bytes"
 	"errors"
+	"io"
+	"os"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -118,20 +120,20 @@ func (p *pendingConn) reportAttempt(outcome string) {
 	switch outcome {
 	case attemptDial:
 		p.explainFailure(outcome)
-		p.g.health.failed(id)
+		p.g.health.Failed(id)
 	case attemptCannotServe, attemptTimeout, attemptTLS:
 		p.explainFailure(outcome)
 		if p.attempt.aboutDevice {
-			p.g.health.released(id) // devices over their quota must not keep the others from home; an answer costs them little time
+			p.g.health.Released(id) // devices over their quota must not keep the others from home; an answer costs them little time
 			return
 		}
-		p.g.health.doubted(id)
+		p.g.health.Doubted(id)
 	case attemptAccepted, attemptRefused:
 		if p.attempt.overdue {
-			p.g.health.released(id) // a slow node is neither failing nor able to help devices of others
+			p.g.health.Released(id) // a slow node is neither failing nor able to help devices of others
 			return
 		}
-		p.g.health.succeeded(id)
+		p.g.health.Succeeded(id)
 	default:
 		// A close before the CONNACK may be about this device only, and a lack of ports or descriptors is not the node's fault. Neither may keep
 		// other devices away.
@@ -139,12 +141,12 @@ func (p *pendingConn) reportAttempt(outcome string) {
 			p.explainFailure(outcome)
 		}
 		if p.attempt.silent {
-			p.g.health.doubted(id)
+			p.g.health.Doubted(id)
 			return
 		}
-		p.g.health.released(id)
+		p.g.health.Released(id)
 		if p.attempt.slow {
-			p.g.health.slow(id)
+			p.g.health.NoteSlow(id)
 		}
 	}
 }
@@ -190,4 +192,48 @@ func (p *pendingConn) countAttempt(outcome string) {
 		p.ls.attempts[key] = c
 	}
 	c.Inc()
+}
+
+// explainFailure keeps and logs why the current attempt failed.
+func (p *pendingConn) explainFailure(outcome string) {
+	u, cluster := &p.attempt, p.decision.Cluster
+	found, unknown := p.g.health.RecordCause(u.node.ID, outcome, outcome == attemptClosed, func() cause.Cause {
+		return cause.Node(u.failureError(outcome), u.describeLink(cluster))
+	})
+	if unknown {
+		p.g.log.Warn("broker node cannot be used", "cluster", string(cluster.Name), "node", string(u.node.Name), "address", u.node.Address,
+			"reason", string(found.Reason), "cause", found.Text)
+	}
+}
+
+// failureError returns the error behind a failed attempt, in terms of package cause.
+func (u *attempt) failureError(outcome string) error {
+	switch {
+	case outcome == attemptClosed && len(u.answer) > 0:
+		return cause.WrongAnswer(u.answer)
+	case u.err != nil:
+		return u.err
+	case outcome == attemptCannotServe:
+		return cause.ErrCannotServe
+	case outcome == attemptClosed:
+		return io.EOF
+	case outcome == attemptBadAnswer:
+		return cause.WrongAnswer(u.answer)
+	}
+	return os.ErrDeadlineExceeded // of the attempt, or of the device's patience
+}
+
+// describeLink describes the connection to the node.
+func (u *attempt) describeLink(c *fsm.Cluster) cause.Link {
+	l := cause.Link{Address: u.node.Address, TLS: c.Spec.TLS != nil, ProxyHeader: c.Spec.ProxyProtocol != fsm.ProxyNone}
+	if l.TLS {
+		l.ServerName = c.Spec.TLS.ServerName
+	}
+	switch {
+	case u.sent && u.connected:
+		l.Step = cause.Asking
+	case u.connected:
+		l.Step = cause.Securing
+	}
+	return l
 }

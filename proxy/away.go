@@ -7,6 +7,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/budget"
+	"github.com/turnout-mqtt/turnout/proxy/health"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
 	"github.com/turnout-mqtt/turnout/proxy/route"
 )
@@ -49,7 +50,7 @@ const (
 // part of the closer, whose goroutine calls it.
 type returns struct {
 	view  func() *route.View
-	nodes *steadyNodes
+	nodes *health.Watcher
 	bind  func(fsm.DeviceKey, Place) // records the home of a device
 
 	groups []*homeGroup
@@ -59,7 +60,7 @@ type returns struct {
 	due  time.Time // when the next device that was left alone is due; zero: there is none
 }
 
-func newReturns(view func() *route.View, nodes *steadyNodes, bind func(fsm.DeviceKey, Place)) *returns {
+func newReturns(view func() *route.View, nodes *health.Watcher, bind func(fsm.DeviceKey, Place)) *returns {
 	return &returns{view: view, nodes: nodes, bind: bind, pacers: map[fsm.ClusterID]*budget.Pacer{}, sent: map[uint64]sentHome{}}
 }
 
@@ -182,7 +183,7 @@ func (c *closer) sendHome(ctx context.Context, now time.Time) time.Duration {
 			}
 			if !g.standby {
 				watch[g.home] = cluster.ID
-				if !r.nodes.steady(g.home) {
+				if !r.nodes.Steady(g.home) {
 					break
 				}
 			}
@@ -199,7 +200,7 @@ func (c *closer) sendHome(ctx context.Context, now time.Time) time.Duration {
 			}
 		}
 	}
-	r.nodes.watch(watch)
+	r.nodes.Watch(watch)
 	if len(watch) > 0 {
 		pause = min(pause, watchPause)
 	}

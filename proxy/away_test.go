@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/health"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 	"github.com/turnout-mqtt/turnout/proxy/route"
 	"github.com/turnout-mqtt/turnout/test/harness/tables"
@@ -24,16 +25,15 @@ type homecoming struct {
 // newHomecoming runs the closer until the test ends.
 func newHomecoming(t *testing.T) (h *homecoming, stop func()) {
 	h = &homecoming{closings: newClosings(t)}
-	health := newHealth(time.Now)
-	nodes := newSteadyNodes(h.Tables.Tables, health, func() { notify(h.wake) })
-	nodes.probe = func(context.Context, *fsm.Cluster, fsm.Node) bool { return h.up.Load() }
+	probe := func(context.Context, *fsm.Cluster, fsm.Node) bool { return h.up.Load() }
+	nodes := health.NewWatcher(h.Tables.Tables, health.NewTracker(time.Now), probe, func() { notify(h.wake) })
 	v := &views{tables: h.Tables.Tables, log: slog.New(slog.DiscardHandler), changed: func(*route.View) {}}
 	h.returns = newReturns(v.get, nodes, func(key fsm.DeviceKey, at Place) {
 		h.Write(&fsm.Bind{Bindings: []fsm.Binding{{Key: key, Cluster: at.Cluster, Node: at.Node}}})
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
-	go func() { defer close(done); nodes.run(ctx) }()
+	go func() { defer close(done); nodes.Run(ctx) }()
 	end := h.begin()
 	return h, func() { end(); cancel(); <-done }
 }
@@ -76,11 +76,11 @@ func TestDevicesReturnHome(t *testing.T) {
 		h.devices("stays", 3)
 		h.after(time.Minute, "", 0) // the home is down
 		h.up.Store(true)
-		h.after(steadyTime-time.Second, "", 0)
+		h.after(health.SteadyTime-time.Second, "", 0)
 		h.up.Store(false)
 		h.after(3*time.Second, "", 0) // and again
 		h.up.Store(true)
-		pass(steadyTime + 3*time.Second)
+		pass(health.SteadyTime + 3*time.Second)
 		before := h.closed("a")
 		if before == 0 {
 			t.Fatal("no device was sent home")
@@ -143,7 +143,7 @@ func TestDevicesFollowTheirPin(t *testing.T) {
 		}
 		h.connect("a-0", "w2")
 		h.ChangeDevice(fsm.DeviceChange{Key: "a-0", Pin: ptr(fsm.NodeName("w1"))}) // right after it was sent to w2
-		h.after(steadyTime+maxWalkPause, "a-0", 2)
+		h.after(health.SteadyTime+maxWalkPause, "a-0", 2)
 	})
 }
 
@@ -154,11 +154,11 @@ func TestHomeRestartsOften(t *testing.T) {
 		defer stop()
 		h.up.Store(true)
 		h.stray("a", 1, awayFallback)
-		h.after(steadyTime+maxWalkPause, "a", 1)
+		h.after(health.SteadyTime+maxWalkPause, "a", 1)
 		for i := range 5 {
 			h.after(time.Hour, "a", i+1)
 			h.connectAway("a-0", awayFallback)
-			h.after(steadyTime+maxWalkPause, "a", i+2)
+			h.after(health.SteadyTime+maxWalkPause, "a", i+2)
 		}
 	})
 }
@@ -241,7 +241,7 @@ func TestReturnThroughTheGateway(t *testing.T) {
 	one, two := newBroker(t, "one"), newBroker(t, "two")
 	w.AddCluster("west", 1, one.change(), two.change())
 	x := newTestGatewayWith(t, w, testConfig(), func(g *Gateway) {
-		g.steady.probe, g.steady.time = g.probeNode, time.Millisecond
+		g.steady.Probe, g.steady.SteadyAfter = g.brokers.AcceptsDevices, time.Millisecond
 	})
 	key := x.keyAt("west", "one")
 	_ = x.connect(packet5(key), accept5).Close()

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"strings"
 	"time"
-
-	"github.com/turnout-mqtt/turnout/fsm"
 )
 
 // CertificateUse is a certificate that this gateway uses.
@@ -36,13 +34,13 @@ func (g *Gateway) Certificates() (out []CertificateUse) {
 	}
 	g.mu.Unlock()
 	topology := g.views.get().Topology
-	g.brokers.each(func(cluster fsm.ClusterID, r *brokerRoots) {
+	for cluster, trust := range g.brokers.TLS.Trusted() {
 		if c := topology.ClusterByID(cluster); c != nil {
-			for _, authority := range r.authorities {
-				out = append(out, CertificateUse{"authority for the nodes of cluster " + string(c.Name), strings.TrimPrefix(r.spec.CA, "file:"), authority})
+			for _, authority := range trust.Authorities {
+				out = append(out, CertificateUse{"authority for the nodes of cluster " + string(c.Name), strings.TrimPrefix(trust.Reference, "file:"), authority})
 			}
 		}
-	})
+	}
 	return out
 }
 

@@ -186,7 +186,7 @@ func (p *pendingConn) noteTry(node *fsm.Node, outcome string) {
 	case attemptLocal:
 		t.Text = "this gateway has no free port, file descriptor or memory for the connection"
 	default:
-		t.Text = p.g.health.problem(node.ID)
+		t.Text = p.g.health.Problem(node.ID)
 	}
 	p.tries = append(p.tries, t)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/health"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 	"github.com/turnout-mqtt/turnout/proxy/route"
 	"github.com/turnout-mqtt/turnout/test/harness/tables"
@@ -58,7 +59,7 @@ func benchRules() []fsm.Rule {
 func BenchmarkDecide(b *testing.B) {
 	d := tables.New(b, fsm.Policy{Kind: fsm.PolicyWeighted})
 	current := &views{tables: d.Tables, log: discardLog(), changed: func(*route.View) {}}
-	nodes := newHealth(time.Now)
+	nodes := health.NewTracker(time.Now)
 	d.AddCluster("west", 1, tables.Up("w1", "h:1"), tables.Up("w2", "h:2"), tables.Up("w3", "h:3"))
 	d.AddCluster("east", 2, tables.Up("e1", "h:4"), tables.Up("e2", "h:5"), tables.Up("e3", "h:6"))
 	current.complete()

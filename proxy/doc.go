@@ -15,8 +15,7 @@
 //	pending_route.go       budgets (package budget), device key and decision (package route)
 //	pending_ask.go         asking the operator's registry about an unknown device, under the policy ask
 //	pending_order.go       waiting for the end of the device's last session
-//	pending_attempt.go     connecting to one node after the other; attempt.go, resolver.go, health.go, health_causes.go,
-//	                       certs_brokers.go
+//	pending_attempt.go     connecting to one node after the other; attempt.go, packages dial and health
 //	pending_auth.go        enhanced authentication, if the node asks for it
 //	pending_assigned.go    recording a device whose client identifier the broker chose
 //	pending_handover.go    successful CONNACK: pendingConn becomes a session
@@ -30,8 +29,8 @@
 //	closer.go, ending.go   closing sessions that an operator or a changed record asks to close
 //	lost.go                closing the sessions on nodes that left their cluster
 //	drain.go               closing the sessions on nodes that an operator drains
-//	away.go, steady.go     sending devices back to their node once that is up again; probe.go asks it
-//	pulse.go               whether clusters with a standby answer
+//	away.go                sending devices back to their node once that is up again
+//	brokers.go             what the gateway reports about broker nodes
 //	takeover.go            ending the older session of a device that connects again elsewhere
 //	bindings.go, seen.go   recording where devices are, and that they are still there; batches.go writes both
 //	connections.go         remembering what happened to devices (package connlog); refusal_text.go has the words

@@ -7,6 +7,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/budget"
+	"github.com/turnout-mqtt/turnout/proxy/health"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
 )
 
@@ -108,7 +109,7 @@ func (c *closer) emptyNodes(ctx context.Context, now time.Time) time.Duration {
 	gateways := float64(max(1, len(topo.Gateways)))
 	for id, n := range c.drains.nodes {
 		if len(n.due) > 0 && !c.othersAnswer(topo.ClusterOfNode(id), id) {
-			pause = min(pause, probePause)
+			pause = min(pause, health.ProbePause)
 			continue
 		}
 		if n.order.PerSecond > 0 {
@@ -151,7 +152,7 @@ func (c *closer) othersAnswer(cluster *fsm.Cluster, drained fsm.NodeID) (answer 
 				c.drains.probed = map[fsm.NodeID]fsm.ClusterID{}
 			}
 			c.drains.probed[n.ID] = cluster.ID
-			answer = answer || c.returns.nodes.answers(n.ID)
+			answer = answer || c.returns.nodes.Answers(n.ID)
 		}
 	}
 	return answer

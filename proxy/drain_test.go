@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/health"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
 )
 
@@ -169,19 +170,17 @@ func TestDrainLooksWhetherOthersAnswer(t *testing.T) {
 		h.drain("w1", fsm.CloseDisconnect, 2)
 		h.after(time.Hour, "", 0)
 		h.up.Store(true)
-		pass(maxProbePause + 10*time.Second)
+		pass(health.MaxProbePause + 10*time.Second)
 		before := h.closed("dev")
 		if before < 18 || before > 42 {
 			t.Errorf("%d closed after the other node is back", before)
 		}
 		h.up.Store(false)
-		pass(2 * probePause)
+		pass(2 * health.ProbePause)
 		h.after(time.Hour, "dev", h.closed("dev"))
 		h.up.Store(true)
 		h.after(2*time.Minute, "dev", 100)
-		h.returns.nodes.mu.Lock()
-		defer h.returns.nodes.mu.Unlock()
-		if len(h.returns.nodes.nodes) > 0 {
+		if h.returns.nodes.Watched() > 0 {
 			t.Error("the other node is probed although no device goes there")
 		}
 	})

@@ -12,7 +12,7 @@ import (
 // Explain decides as for a real CONNECT and says why. It changes nothing and connects to no node.
 func (g *Gateway) Explain(ask route.ExplainRequest) route.Explanation {
 	e := route.Explain(g.views.complete(), ask, route.Gateway{
-		Device: g.tables.Device, MayPlace: g.mayPlace, Full: g.newDevices.Full, Health: g.health, Problem: g.health.problem, Limit: g.cfg.MaxAttempts, Random: rand.Uint64(), Choose: g.explainChoice,
+		Device: g.tables.Device, MayPlace: g.mayPlace, Full: g.newDevices.Full, Health: g.health, Problem: g.health.Problem, Limit: g.cfg.MaxAttempts, Random: rand.Uint64(), Choose: g.explainChoice,
 	})
 	if e.Refused != route.Routed {
 		r := refusalOf(result(e.Refused))

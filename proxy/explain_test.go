@@ -31,9 +31,7 @@ func TestExplain(t *testing.T) {
 	}
 	says(e, `assigned it to the cluster "west"`, `binding names the node "w2"`, `Try 1: the node "w2"`, "Nothing is recorded")
 
-	w.gw.health.mu.Lock()
-	w.gw.health.now = func() time.Time { return time.Unix(1, 0) } // a cool-down that does not end
-	w.gw.health.mu.Unlock()
+	w.frozenAt.Store(new(time.Now())) // a cool-down that does not end
 	brokers["w2"].stop()
 	w.connect(packet3("a"), accept3)
 	e = w.gw.Explain(route.ExplainRequest{Key: "a"})

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/netip"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -17,7 +16,9 @@ import (
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/budget"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
+	"github.com/turnout-mqtt/turnout/proxy/dial"
 	"github.com/turnout-mqtt/turnout/proxy/event"
+	"github.com/turnout-mqtt/turnout/proxy/health"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
 	"github.com/turnout-mqtt/turnout/proxy/route"
 )
@@ -55,16 +56,15 @@ type Gateway struct {
 	caughtUp    func() bool
 	metrics     *Metrics
 	views       *views
-	health      *health
+	health      *health.Tracker
 	retries     *budget.Retries
 	admission   *budget.Admission
-	resolver    *resolver
-	brokers     *brokerTLS
+	brokers     *dial.Brokers
 	sessions    *registry
 	traffic     *trafficCounters
 	closer      *closer
-	pulses      *pulses
-	steady      *steadyNodes
+	pulses      *health.ClusterProber
+	steady      *health.Watcher
 	bindings    *bindingWriter
 	ruleBinds   *bindingWriter // bindings that follow from a routing rule
 	seen        *seenWriter
@@ -80,8 +80,6 @@ type Gateway struct {
 	tellNotes   func(batch []connlog.Entry, lost int) // may be nil
 	events      *event.Group
 	loops       []*loopState
-	sourceAddrs []netip.Addr
-	ports       sourcePorts
 	lingerTime  time.Duration // constant lingerTime, but for tests
 	rules       *relay.Rules  // for sessions; nil: relay.DefaultRules
 	portable    bool          // event loops without epoll, as on macOS; only tests set it
@@ -137,16 +135,17 @@ func New(cfg Config, o Options) (*Gateway, error) {
 		return nil, err
 	}
 	g := &Gateway{
-		cfg: cfg, log: o.Logger, tables: o.Tables, mayPlace: o.MayPlace, caughtUp: o.CaughtUp, metrics: m, health: newHealth(o.Now),
+		cfg: cfg, log: o.Logger, tables: o.Tables, mayPlace: o.MayPlace, caughtUp: o.CaughtUp, metrics: m, health: health.NewTracker(o.Now),
 		bindings: newBindingWriter(o.Proposer, o.Logger, m.bindings), ruleBinds: newRuleBindingWriter(o.Proposer, o.Logger, m.bindings),
 		lingerTime: lingerTime, sessions: newRegistry(),
-		retries: budget.NewRetries(o.Now), resolver: newResolver(o.Now), brokers: &brokerTLS{}, traffic: &trafficCounters{loops: runtime.GOMAXPROCS(0)},
+		retries: budget.NewRetries(o.Now), traffic: &trafficCounters{loops: runtime.GOMAXPROCS(0)},
 		descriptors: descriptors(), begun: make(chan []Begun, begunQueued), notes: make(chan []connlog.Entry, notesQueued), tellNotes: o.Notes, elsewhere: o.Elsewhere,
 	}
 	if cfg.ConnectionLogBytes > 0 {
 		g.connections = connlog.New(cfg.ConnectionLogBytes)
 	}
-	g.sourceAddrs, _ = cfg.sources() // validated
+	sources, _ := cfg.sources() // validated
+	g.brokers = dial.NewBrokers(sources, o.Now)
 	if g.cfg.MaxSessions == 0 {
 		g.cfg.MaxSessions = g.descriptors / 2
 	}
@@ -157,9 +156,8 @@ func New(cfg Config, o Options) (*Gateway, error) {
 	g.bindings.everywhere, g.ruleBinds.everywhere = o.Everywhere, o.Everywhere
 	g.closer = newCloser(o.Tables, g.sessions)
 	g.views = &views{tables: o.Tables, log: o.Logger, changed: g.viewChanged()}
-	g.steady = newSteadyNodes(o.Tables, g.health, func() { notify(g.closer.wake) })
-	g.steady.probe = g.probeNode
-	g.pulses = newPulses(o.Tables, g.probeNode)
+	g.steady = health.NewWatcher(o.Tables, g.health, g.brokers.AcceptsDevices, func() { notify(g.closer.wake) })
+	g.pulses = health.NewClusterProber(o.Tables, g.brokers.AcceptsDevices)
 	g.closer.returns = newReturns(g.views.get, g.steady, g.bindings.enqueue)
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.writing, g.stopWriting = context.WithCancel(context.Background())
@@ -211,8 +209,8 @@ func (g *Gateway) Open(ctx context.Context) error {
 	g.background.Go(func() { g.seen.follow(g.ctx) })
 	g.background.Go(func() { g.closer.run(g.ctx) })
 	g.noting.Go(g.keepConnectionLog)
-	g.background.Go(func() { g.steady.run(g.ctx) })
-	g.background.Go(func() { g.pulses.run(g.ctx) })
+	g.background.Go(func() { g.steady.Run(g.ctx) })
+	g.background.Go(func() { g.pulses.Run(g.ctx) })
 	return nil
 }
 
@@ -221,10 +219,10 @@ func (g *Gateway) Open(ctx context.Context) error {
 func (g *Gateway) viewChanged() func(*route.View) {
 	known := map[fsm.ClusterName]fsm.ClusterID{}
 	return func(v *route.View) {
-		g.health.forget(func(id fsm.NodeID) bool { return v.Topology.ClusterOfNode(id) != nil })
+		g.health.Retain(func(id fsm.NodeID) bool { return v.Topology.ClusterOfNode(id) != nil })
 		there := func(id fsm.ClusterID) bool { return v.Topology.ClusterByID(id) != nil }
 		g.retries.Forget(there)
-		g.brokers.keep(there)
+		g.brokers.TLS.Retain(there)
 		g.admission.Update(time.Now(), v.Topology)
 		g.newDevices.Update(time.Now(), v.Topology)
 		for name, id := range known {

@@ -20,6 +20,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/health"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
 	"github.com/turnout-mqtt/turnout/proxy/route"
 	"github.com/turnout-mqtt/turnout/test/harness/await"
@@ -61,10 +62,18 @@ func ptr[T any](v T) *T { return &v }
 // testGateway is a gateway with tables of its own.
 type testGateway struct {
 	*tables.Tables
-	t      testing.TB
-	behind atomic.Bool // the tables have not caught up since the start
-	gw     *Gateway
-	reg    *prometheus.Registry
+	t        testing.TB
+	behind   atomic.Bool               // the tables have not caught up since the start
+	frozenAt atomic.Pointer[time.Time] // stops the clock of Options.Now
+	gw       *Gateway
+	reg      *prometheus.Registry
+}
+
+func (w *testGateway) now() time.Time {
+	if at := w.frozenAt.Load(); at != nil {
+		return *at
+	}
+	return time.Now()
 }
 
 func testConfig() Config {
@@ -84,7 +93,7 @@ func newTestGatewayWith(t testing.TB, w *tables.Tables, cfg Config, change func(
 	t.Helper()
 	reg := prometheus.NewRegistry()
 	x := &testGateway{Tables: w, t: t, reg: reg}
-	g, err := New(cfg, Options{Tables: w.Tables, Proposer: w, MayPlace: func() bool { return !x.behind.Load() }, CaughtUp: func() bool { return !x.behind.Load() }, Registerer: reg})
+	g, err := New(cfg, Options{Tables: w.Tables, Proposer: w, MayPlace: func() bool { return !x.behind.Load() }, CaughtUp: func() bool { return !x.behind.Load() }, Registerer: reg, Now: x.now})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +102,7 @@ func newTestGatewayWith(t testing.TB, w *tables.Tables, cfg Config, change func(
 	rules.AnswerWait = 0                   // devices of tests are alive, and closing need not wait for a sign of that
 	rules.NodeWait = 20 * time.Millisecond // scripted brokers wait for the end of the stream
 	g.rules = &rules
-	g.steady.probe = func(context.Context, *fsm.Cluster, fsm.Node) bool { return false } // brokers of tests count their connections
+	g.steady.Probe = func(context.Context, *fsm.Cluster, fsm.Node) bool { return false } // brokers of tests count their connections
 	change(g)
 	g.lingerTime = patience // a device that was refused closes in time, or the test waits for it
 	if err := g.Open(context.Background()); err != nil {
@@ -226,7 +235,7 @@ func (w *testGateway) ringOrder(cluster fsm.ClusterName, key string) (names []st
 	c := w.Topology().Cluster(cluster)
 	d := route.Decide(w.gw.views.complete(), &route.Request{
 		Hash: route.KeyHash([]byte(key)), Keyed: true, Found: true, Device: fsm.Device{Cluster: c.ID}, // neither pin nor binding
-	}, newHealth(time.Now), route.MaxCandidates)
+	}, health.NewTracker(time.Now), route.MaxCandidates)
 	for _, n := range d.Candidates() {
 		if n.State != fsm.NodeUp || n.Draining {
 			w.t.Fatalf("node %s is not up, so the order is not the ring's", n.Name)

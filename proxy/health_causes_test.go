@@ -10,6 +10,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/cause"
+	"github.com/turnout-mqtt/turnout/proxy/health"
 	"github.com/turnout-mqtt/turnout/test/harness/tables"
 )
 
@@ -89,7 +90,7 @@ func TestNodeFailureIsKept(t *testing.T) {
 func TestClosedIsLoggedWhenItRepeats(t *testing.T) {
 	w, b, log := oneNode(t, func(*fsm.ClusterSpec) {})
 	b.setScript(func(*brokerConn) {})
-	for i := range maxDoubts {
+	for i := range health.MaxDoubts {
 		if n := log.count("reason=closed"); n != 0 {
 			t.Errorf("%d log lines after %d closes", n, i)
 		}
@@ -99,7 +100,7 @@ func TestClosedIsLoggedWhenItRepeats(t *testing.T) {
 		}
 	}
 	if n := log.count("reason=closed"); n != 1 {
-		t.Errorf("%d log lines after %d closes", n, maxDoubts)
+		t.Errorf("%d log lines after %d closes", n, health.MaxDoubts)
 	}
 }
 

@@ -29,7 +29,7 @@ type loopState struct {
 	keyBytes   [fsm.MaxKeyBytes]byte // key of the connection that is being routed
 	facts      route.Facts           // what routing rules can match of it
 	uncounted  mqtt.Counts           // packets before the relay, which no metric shows
-	nextSource int                   // index in Gateway.sourceAddrs for the next dial
+	nextSource int                   // index in Brokers.Sources for the next dial
 	attempts   map[attemptKey]prometheus.Counter
 	sweepAt    int // length of attempts at which sweep runs
 
@@ -110,8 +110,8 @@ func (ls *loopState) remove(p *pendingConn) {
 func (ls *loopState) dial(to netip.AddrPort, h event.Handler) (*event.Conn, error) {
 	var err error
 	tried := false
-	for range ls.g.sourceAddrs {
-		from := ls.g.sourceAddrs[ls.nextSource%len(ls.g.sourceAddrs)]
+	for range ls.g.brokers.Sources {
+		from := ls.g.brokers.Sources[ls.nextSource%len(ls.g.brokers.Sources)]
 		ls.nextSource++
 		if from.Is4() != to.Addr().Unmap().Is4() {
 			continue
@@ -127,7 +127,7 @@ func (ls *loopState) dial(to netip.AddrPort, h event.Handler) (*event.Conn, erro
 		c, err = ls.loop.Dial(to, netip.AddrPort{}, h)
 	}
 	if err != nil {
-		ls.g.ports.refused(err, ls.loop.Now())
+		ls.g.brokers.Ports.NoteDialError(err, ls.loop.Now())
 	}
 	return c, err
 }

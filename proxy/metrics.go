@@ -174,7 +174,7 @@ func (g *Gateway) registerGauges(r prometheus.Registerer) error {
 		}, func() float64 { return float64(g.cfg.MaxSessions) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "turnout_source_ports_used_ratio", Help: "Largest share of the source ports in use from one address of this gateway to one broker node.",
-		}, g.ports.inUse),
+		}, g.brokers.Ports.InUse),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "turnout_rings_outdated", Help: "Broker clusters whose ring could not be built: the one before serves, or none.",
 		}, func() float64 { return float64(g.views.get().OutdatedRings()) }),
@@ -188,7 +188,7 @@ func (g *Gateway) registerGauges(r prometheus.Registerer) error {
 		}),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "turnout_nodes_cooling", Help: "Broker nodes whose last attempt from here failed.",
-		}, func() float64 { return float64(g.health.failing.Load()) }),
+		}, func() float64 { return float64(g.health.Failing()) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "turnout_connecting", Help: "Connections from devices that are not in the relay.",
 		}, func() float64 { return float64(g.pendingCount.Load()) }),

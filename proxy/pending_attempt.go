@@ -26,7 +26,7 @@ func (p *pendingConn) tryNext() {
 	d, cluster := &p.decision, p.decision.Cluster.ID
 	for nodes := d.Candidates(); p.tried < len(nodes); {
 		node := nodes[p.tried]
-		if !p.g.health.allow(node.ID) && p.tried < len(nodes)-1 && p.postponed < len(nodes) {
+		if !p.g.health.Allow(node.ID) && p.tried < len(nodes)-1 && p.postponed < len(nodes) {
 			d.Postpone(p.tried)
 			p.postponed++
 			continue
@@ -35,20 +35,20 @@ func (p *pendingConn) tryNext() {
 		if p.attempts == 0 {
 			p.g.retries.First(cluster)
 		} else if !p.g.retries.Further(cluster) {
-			p.g.health.released(node.ID)
+			p.g.health.Released(node.ID)
 			p.countAttempt(attemptOverBudget)
 			p.noteTry(node, attemptOverBudget)
 			break
 		}
 		if !p.g.retries.BeginDial(cluster) {
-			p.g.health.released(node.ID)
+			p.g.health.Released(node.ID)
 			p.countAttempt(attemptOverBudget)
 			p.noteTry(node, attemptOverBudget)
 			break
 		}
 		if reached := p.g.admission.AdmitToNode(p.ls.loop.Now(), cluster, node.ID); reached != "" {
 			p.g.retries.EndDial(cluster)
-			p.g.health.released(node.ID)
+			p.g.health.Released(node.ID)
 			p.refuse(result(reached))
 			return
 		}
@@ -69,7 +69,7 @@ func (p *pendingConn) resolveAndDial() bool {
 		return p.dial(to)
 	}
 	turn, post := p.attempts, p.poster()
-	p.g.resolver.resolve(node.Address, func(to netip.AddrPort, err error) {
+	p.g.brokers.Names.Resolve(node.Address, func(to netip.AddrPort, err error) {
 		post(func() {
 			if p.stage != stageAttempt || p.attempts != turn || p.attempt.conn != nil {
 				return // this attempt was abandoned meanwhile
@@ -117,7 +117,7 @@ func (p *pendingConn) connected() {
 	if p.decision.Cluster.Spec.TLS == nil {
 		return
 	}
-	config, err := p.g.brokers.config(p.decision.Cluster.ID, *p.decision.Cluster.Spec.TLS, u.node.Address)
+	config, err := p.g.brokers.TLS.Config(p.decision.Cluster.ID, *p.decision.Cluster.Spec.TLS, u.node.Address)
 	if err != nil {
 		p.attemptFailed(attemptTLS, &cause.CAError{Err: err})
 		return
@@ -199,7 +199,7 @@ func (p *pendingConn) handleAnswer() {
 	u := &p.attempt
 	switch outcome := u.outcome(p.version); outcome {
 	case "":
-		p.g.health.released(u.node.ID) // the node works; how long authentication takes depends on the device
+		p.g.health.Released(u.node.ID) // the node works; how long authentication takes depends on the device
 		p.authenticate()
 	case attemptAccepted:
 		p.reportAttempt(outcome)
@@ -230,7 +230,7 @@ func (p *pendingConn) attemptFailed(outcome string, err error) {
 	p.abandonAttempt(outcome)
 	if outcome == attemptClosed {
 		p.closed = true
-		if !p.g.health.servesNobody(node) {
+		if !p.g.health.ServesNobody(node) {
 			p.closes++
 		}
 	}
@@ -259,7 +259,7 @@ func (p *pendingConn) attemptExpired() {
 func (p *pendingConn) otherNodeMayHelp() bool {
 	nodes := p.decision.Candidates()
 	for range nodes[p.tried:] {
-		if !p.g.health.unproven(nodes[p.tried].ID) {
+		if !p.g.health.Unproven(nodes[p.tried].ID) {
 			return true
 		}
 		p.decision.Postpone(p.tried)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/health"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 	"github.com/turnout-mqtt/turnout/test/harness/tables"
 )
@@ -168,8 +169,8 @@ func TestAllNodesFail(t *testing.T) {
 		expectClosed(t, w.connect(packet, nil))
 	}
 	eventually(t, "two closed like the nodes", func() bool { return w.results("broker_closed") == 2 })
-	if n := w.attempts(attemptClosed); n != 2*maxCloses || w.gw.health.failing.Load() != 0 {
-		t.Errorf("%d nodes closed, %d count as failing", n, w.gw.health.failing.Load())
+	if n := w.attempts(attemptClosed); n != 2*maxCloses || w.gw.health.Failing() != 0 {
+		t.Errorf("%d nodes closed, %d count as failing", n, w.gw.health.Failing())
 	}
 
 	// The last word of a broker counts for more than the gateway's.
@@ -228,8 +229,8 @@ func TestDeviceHangsUpWhileWaiting(t *testing.T) {
 		return bytes.Equal(v.got(), mqtt.ClientDisconnect(mqtt.V5)) && v.isClosed()
 	})
 	eventually(t, "counted", func() bool { return w.results("hangup") == 1 && w.attempts(attemptAbandoned) == 1 })
-	if n := len(brokers["w1"].seen()) + len(brokers["w2"].seen()) + len(brokers["w3"].seen()); n != 1 || w.gw.health.failing.Load() != 0 {
-		t.Errorf("%d attempts, %d ill nodes", n, w.gw.health.failing.Load())
+	if n := len(brokers["w1"].seen()) + len(brokers["w2"].seen()) + len(brokers["w3"].seen()); n != 1 || w.gw.health.Failing() != 0 {
+		t.Errorf("%d attempts, %d ill nodes", n, w.gw.health.Failing())
 	}
 }
 
@@ -439,7 +440,7 @@ func TestDeadlineSuppressesTheWill(t *testing.T) {
 			t.Errorf("%s: the node got % x, want DISCONNECT", v.c.ClientID, got)
 		}
 	}
-	if w.gw.health.failing.Load() != 0 {
+	if w.gw.health.Failing() != 0 {
 		t.Error("the device's deadline was held against the node")
 	}
 }
@@ -466,8 +467,8 @@ func TestWantOfPortsIsNoFaultOfTheNodes(t *testing.T) {
 	cfg.SourceAddresses = []string{"203.0.113.1", "2001:db8::1", "203.0.113.2"} // of nobody here
 	w, b := oneCluster(t, cfg)
 	expectEnd(t, w.connect(packet5("a"), []byte{0x20, 3, 0, 0x88, 0}), nil)
-	if w.attempts("local") != 1 || w.gw.health.failing.Load() != 0 || len(b.seen()) > 0 {
-		t.Errorf("%d attempts failed for want of an address, %d nodes are ailing", w.attempts("local"), w.gw.health.failing.Load())
+	if w.attempts("local") != 1 || w.gw.health.Failing() != 0 || len(b.seen()) > 0 {
+		t.Errorf("%d attempts failed for want of an address, %d nodes are ailing", w.attempts("local"), w.gw.health.Failing())
 	}
 }
 
@@ -526,12 +527,12 @@ func TestQuotaKeepsNobodyFromHome(t *testing.T) {
 				}
 				v.accept()
 			})
-			for range 3 * maxDoubts {
+			for range 3 * health.MaxDoubts {
 				w.connect(c.connect(limited), c.accept) // elsewhere
 			}
 			w.connect(c.connect("a"), c.accept)
-			if n := len(brokers[home].seen()); n != 3*maxDoubts+1 {
-				t.Errorf("the home of both saw %d of %d CONNECTs", n, 3*maxDoubts+1)
+			if n := len(brokers[home].seen()); n != 3*health.MaxDoubts+1 {
+				t.Errorf("the home of both saw %d of %d CONNECTs", n, 3*health.MaxDoubts+1)
 			}
 		})
 	}
@@ -543,13 +544,13 @@ func TestNodeThatServesNobodyCools(t *testing.T) {
 	home := w.ringOrder("west", "a")[0]
 	node := w.FindNode("west", fsm.NodeName(home)).ID
 	brokers[home].setScript(func(v *brokerConn) { v.answer([]byte{0x20, 3, 0, 0x9C, 0}) })
-	for range maxDoubts {
+	for range health.MaxDoubts {
 		w.connect(packet5("a"), accept5)
 	}
 	eventually(t, "a cool-down", func() bool { w.connect(packet5("a"), accept5); return w.gw.health.Cooling(node) })
 	brokers[home].setScript(nil)
 	eventually(t, "the device at home", func() bool {
 		w.connect(packet5("a"), accept5)
-		return w.gw.health.failing.Load() == 0
+		return w.gw.health.Failing() == 0
 	})
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/event"
+	"github.com/turnout-mqtt/turnout/proxy/health"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
@@ -93,7 +94,7 @@ func TestAuthenticationKeepsNobodyFromHome(t *testing.T) {
 	home := w.ringOrder("west", "a")[0]
 	first := brokers[home]
 	first.setScript(func(v *brokerConn) { v.answer([]byte{0x20, 3, 0, 0x88, 0}) })
-	for range maxDoubts {
+	for range health.MaxDoubts {
 		w.connect(packet5("a"), accept5)
 	}
 	node := w.FindNode("west", fsm.NodeName(home)).ID
@@ -108,7 +109,7 @@ func TestAuthenticationKeepsNobodyFromHome(t *testing.T) {
 	})
 	w.connect(authConnect(w.keyAt("west", home)), challenge())
 	w.connect(packet5("a"), accept5)
-	if ids := first.ids(); len(ids) != maxDoubts+2 {
+	if ids := first.ids(); len(ids) != health.MaxDoubts+2 {
 		t.Errorf("home saw %q, the device went elsewhere", ids)
 	}
 }

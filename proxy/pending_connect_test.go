@@ -336,8 +336,8 @@ func TestBrokersRefusalIsPassedOn(t *testing.T) {
 		expectEnd(t, c, refusal)
 	}
 	eventually(t, "counted", func() bool { return w.results("broker_refused") == 4 })
-	if n := len(b.seen()); n != 4 || w.Status().Devices != 0 || w.gw.health.failing.Load() != 0 {
-		t.Errorf("%d visits, %d records, %d ill nodes", n, w.Status().Devices, w.gw.health.failing.Load())
+	if n := len(b.seen()); n != 4 || w.Status().Devices != 0 || w.gw.health.Failing() != 0 {
+		t.Errorf("%d visits, %d records, %d ill nodes", n, w.Status().Devices, w.gw.health.Failing())
 	}
 }
 

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
-	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/listenertls"
 )
 
@@ -48,9 +48,14 @@ func (g *Gateway) Files(each func(what string, reload func() error, paths ...str
 		}, l.cfg.TLS.Paths()...)
 	}
 	topology := g.views.get().Topology
-	g.brokers.files(func(cluster fsm.ClusterID, reload func() error, paths ...string) {
-		if c := topology.ClusterByID(cluster); c != nil {
+	for id, trust := range g.brokers.TLS.Trusted() {
+		var paths []string
+		if path, ok := strings.CutPrefix(trust.Reference, "file:"); ok {
+			paths = []string{path}
+		}
+		if c := topology.ClusterByID(id); c != nil {
+			reload := func() error { return g.brokers.TLS.Reload(id) }
 			each(fmt.Sprintf("authorities of broker cluster %q", c.Name), reload, paths...)
 		}
-	})
+	}
 }

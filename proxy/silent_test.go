@@ -7,22 +7,17 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/health"
 )
 
-// failures is how often a node was taken for failing in a row.
-func (w *testGateway) failures(node string) int {
+// hasFailed reports whether a node is taken for failing.
+func (w *testGateway) hasFailed(node string) bool {
 	w.t.Helper()
 	n, ok := w.Topology().Cluster("west").NodeByName(fsm.NodeName(node))
 	if !ok {
 		w.t.Fatalf("no node %s", node)
 	}
-	h := w.gw.health
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if a := h.nodes[n.ID]; a != nil {
-		return a.failures
-	}
-	return 0
+	return w.gw.health.FailedSince(n.ID, time.Time{})
 }
 
 // homed returns as many device keys whose home is the node.
@@ -53,25 +48,25 @@ func TestDevicesThatGiveUpFindAFrozenNode(t *testing.T) {
 	w, brokers := threeNodes(t, cfg)
 	brokers["w2"].setScript(func(v *brokerConn) { v.drain() })
 	var waiting []net.Conn
-	for _, key := range w.homed("w2", maxDoubts) {
+	for _, key := range w.homed("w2", health.MaxDoubts) {
 		c := w.dial()
 		_, _ = c.Write(packet5(key))
 		waiting = append(waiting, c)
 	}
-	eventually(t, "the CONNECTs at the node", func() bool { return len(brokers["w2"].seen()) == maxDoubts })
+	eventually(t, "the CONNECTs at the node", func() bool { return len(brokers["w2"].seen()) == health.MaxDoubts })
 	offered := time.Now()
-	if w.failures("w2") != 0 {
+	if w.hasFailed("w2") {
 		t.Fatal("taken for failing before anybody gave up")
 	}
 	<-time.After(time.Until(offered.Add(silence))) // what is tested is what follows from this time
 	for _, c := range waiting {
 		leave(c)
 	}
-	eventually(t, "the node to be taken for failing", func() bool { return w.failures("w2") > 0 })
-	if n := w.failures("w1") + w.failures("w3"); n != 0 {
-		t.Errorf("%d failures of other nodes", n)
+	eventually(t, "the node to be taken for failing", func() bool { return w.hasFailed("w2") })
+	if w.hasFailed("w1") || w.hasFailed("w3") {
+		t.Error("other nodes are taken for failing")
 	}
-	if n, late := w.attempts(attemptAbandoned), w.attempts(attemptTimeout); n+late < maxDoubts {
+	if n, late := w.attempts(attemptAbandoned), w.attempts(attemptTimeout); n+late < health.MaxDoubts {
 		t.Errorf("%d attempts abandoned, %d timed out", n, late)
 	}
 }
@@ -83,7 +78,7 @@ func TestDevicesThatLeaveAtOnceBlameNobody(t *testing.T) {
 	cfg.ConnectTimeout, cfg.ConnackTimeout = 4*time.Minute, time.Minute
 	w, brokers := threeNodes(t, cfg)
 	brokers["w2"].setScript(func(v *brokerConn) { v.drain() })
-	const n = 3 * maxDoubts
+	const n = 3 * health.MaxDoubts
 	for i, key := range w.homed("w2", n) {
 		c := w.dial()
 		_, _ = c.Write(packet5(key))
@@ -91,8 +86,8 @@ func TestDevicesThatLeaveAtOnceBlameNobody(t *testing.T) {
 		leave(c)
 		eventually(t, "the attempt given up", func() bool { return w.attempts(attemptAbandoned) == i+1 })
 	}
-	if w.failures("w2") != 0 || w.gw.health.failing.Load() != 0 {
-		t.Errorf("%d failures, %d nodes ailing", w.failures("w2"), w.gw.health.failing.Load())
+	if w.hasFailed("w2") || w.gw.health.Failing() != 0 {
+		t.Errorf("failed: %v, %d nodes ailing", w.hasFailed("w2"), w.gw.health.Failing())
 	}
 }
 
@@ -104,15 +99,15 @@ func TestDevicesThatDawdleOverAuthenticationBlameNobody(t *testing.T) {
 	w, brokers := threeNodes(t, cfg)
 	brokers["w2"].setScript(func(v *brokerConn) { v.answer(challenge()); v.drain() })
 	var waiting []net.Conn
-	for _, key := range w.homed("w2", maxDoubts) {
+	for _, key := range w.homed("w2", health.MaxDoubts) {
 		waiting = append(waiting, w.connect(authConnect(key), challenge()))
 	}
 	<-time.After(silence)
 	for _, c := range waiting {
 		leave(c)
 	}
-	eventually(t, "the attempts given up", func() bool { return w.attempts(attemptAbandoned) == maxDoubts })
-	if w.failures("w2") != 0 || w.gw.health.failing.Load() != 0 {
-		t.Errorf("%d failures, %d nodes ailing", w.failures("w2"), w.gw.health.failing.Load())
+	eventually(t, "the attempts given up", func() bool { return w.attempts(attemptAbandoned) == health.MaxDoubts })
+	if w.hasFailed("w2") || w.gw.health.Failing() != 0 {
+		t.Errorf("failed: %v, %d nodes ailing", w.hasFailed("w2"), w.gw.health.Failing())
 	}
 }

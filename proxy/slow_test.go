@@ -4,6 +4,8 @@ import (
 	"context"
 	"testing"
 	"time"
+
+	"github.com/turnout-mqtt/turnout/proxy/health"
 )
 
 // slowly answers after a while that is longer than ConnackTimeout.
@@ -21,11 +23,11 @@ func TestSlowNodeIsWaitedFor(t *testing.T) {
 	cfg.ConnectTimeout, cfg.ConnackTimeout = patience, 20*time.Millisecond
 	w, b := oneCluster(t, cfg)
 	b.setScript(slowly(10 * cfg.ConnackTimeout))
-	for range maxDoubts + 1 {
+	for range health.MaxDoubts + 1 {
 		w.connect(packet3("a"), accept3)
 	}
-	if n := len(b.seen()); n != maxDoubts+1 || w.gw.health.failing.Load() != 0 || w.attempts(attemptAccepted) != n {
-		t.Errorf("%d attempts, %d nodes count as failing", n, w.gw.health.failing.Load())
+	if n := len(b.seen()); n != health.MaxDoubts+1 || w.gw.health.Failing() != 0 || w.attempts(attemptAccepted) != n {
+		t.Errorf("%d attempts, %d nodes count as failing", n, w.gw.health.Failing())
 	}
 }
 

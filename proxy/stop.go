@@ -61,7 +61,7 @@ func (g *Gateway) end(opened bool) {
 		g.relaying.Wait()
 	}
 	g.stopWriting()
-	g.resolver.close()
+	g.brokers.Names.Close()
 	g.background.Wait()
 	if g.events != nil {
 		g.events.Close()

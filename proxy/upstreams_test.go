@@ -208,7 +208,7 @@ func TestCloseEndsLookups(t *testing.T) {
 	tb.Write(&fsm.PutSettings{Unknown: &fsm.Policy{Kind: fsm.PolicyCluster, Cluster: "west"}})
 	w := newTestGateway(t, tb, testConfig())
 	var begun, ended atomic.Bool
-	w.gw.resolver.lookup = func(ctx context.Context, _ string) ([]netip.Addr, error) {
+	w.gw.brokers.Names.Lookup = func(ctx context.Context, _ string) ([]netip.Addr, error) {
 		begun.Store(true)
 		defer ended.Store(true)
 		<-ctx.Done()

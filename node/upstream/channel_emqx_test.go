@@ -140,11 +140,13 @@ func TestPublishEMQXOutcomes(t *testing.T) {
 		{"no credential", gone, "env:TURNOUT_TEST_NONE", "env:TURNOUT_TEST_NONE"},
 	}
 	for _, tt := range never {
-		x := target(fsm.ChannelEMQX, tt.url)
-		x.Cluster.Spec.Channel.Credential = tt.ref
-		if r := c.Send(t.Context(), x, Command{}); r.Outcome != Rejected || !strings.Contains(r.Detail, tt.detail) || strings.Contains(r.Detail, "127.0.0.1") {
-			t.Errorf("%s: got %+v", tt.name, r)
-		}
+		t.Run(tt.name, func(t *testing.T) {
+			x := target(fsm.ChannelEMQX, tt.url)
+			x.Cluster.Spec.Channel.Credential = tt.ref
+			if r := c.Send(t.Context(), x, Command{}); r.Outcome != Rejected || !strings.Contains(r.Detail, tt.detail) || strings.Contains(r.Detail, "127.0.0.1") {
+				t.Errorf("%s: got %+v", tt.name, r)
+			}
+		})
 	}
 	entered := make(chan struct{})
 	hanging := fake(t, func(http.ResponseWriter, *http.Request) { close(entered); <-hang })

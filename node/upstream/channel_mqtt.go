@@ -1,10 +1,10 @@
 package upstream
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"net"
 	"net/url"
@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/cause"
+	"github.com/turnout-mqtt/turnout/proxy/dial"
 )
 
 const (
@@ -40,7 +42,7 @@ type mqttKey struct {
 	address    string
 	header     string          // of the PROXY protocol, as in the spec of a cluster
 	secure     bool            // over TLS
-	tls        fsm.UpstreamTLS // with a server name, when secure
+	tls        fsm.UpstreamTLS // when secure
 	credential string          // the reference
 }
 
@@ -101,7 +103,6 @@ func mqttChannel(t Target) (key mqttKey, why string) {
 		key.node, key.address, key.header = t.Node.ID, t.Node.Address, t.Cluster.Spec.ProxyProtocol
 		if u := t.Cluster.Spec.TLS; u != nil {
 			key.secure, key.tls = true, *u
-			key.tls.ServerName = nodeServerName(u, t.Node.Address)
 		}
 		return key, ""
 	}
@@ -111,7 +112,7 @@ func mqttChannel(t Target) (key mqttKey, why string) {
 	}
 	port := "1883"
 	if u.Scheme == "mqtts" {
-		key.secure, key.tls.ServerName, port = true, u.Hostname(), "8883"
+		key.secure, port = true, "8883"
 	}
 	if u.Port() != "" {
 		port = u.Port()
@@ -197,21 +198,21 @@ func (p *mqttPool) tlsConfig(key mqttKey) (*tls.Config, error) {
 	if !key.secure {
 		return nil, nil
 	}
-	config := &tls.Config{ServerName: key.tls.ServerName, MinVersion: tls.VersionTLS12, RootCAs: p.roots, InsecureSkipVerify: key.tls.Insecure}
-	if key.tls.CA == "" {
-		return config, nil
+	config, err := dial.TLSConfig(&key.tls, key.address)
+	if err != nil {
+		return nil, referenceError(key.tls.CA, err)
 	}
-	var err error
-	_, config.RootCAs, err = readCA(key.tls.CA)
-	return config, err
+	config.RootCAs = cmp.Or(config.RootCAs, p.roots)
+	return config, nil
 }
 
 func (p *mqttPool) attempt(ctx context.Context, c *mqttConn, config *tls.Config, cred credential, f connector) (mqttSession, Result, bool) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	conn, err := dialMQTT(ctx, p.o.Guard, c.key.address, c.key.header, config)
-	if errors.Is(err, errNoTLS) {
-		return nil, unreachable(err), false
+	target := dial.Target{Address: c.key.address, ProxyHeader: c.key.header != fsm.ProxyNone, TLS: config}
+	conn, step, err := dial.Dialer(p.o.Guard.DialContext).Connect(ctx, target)
+	if step == cause.Securing {
+		err = &Error{Class: ClassUnreachable, Detail: cmp.Or(tlsDetail(err), errNoTLS.Error()), cause: errNoTLS}
 	}
 	if err != nil {
 		return nil, unreachable(err), false

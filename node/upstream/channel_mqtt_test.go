@@ -2,6 +2,7 @@ package upstream
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -217,7 +218,8 @@ func TestMQTTChannelAddress(t *testing.T) {
 		x := onNode("10.0.0.1:1883")
 		x.Cluster.Spec.Channel.URL = tt.url
 		key, why := mqttChannel(x)
-		if key.address != tt.address || key.tls.ServerName != tt.server || key.secure != (tt.server != "") || why != "" || (key.node != 0) != (tt.url == "") {
+		config, _ := new(mqttPool).tlsConfig(key)
+		if key.address != tt.address || cmp.Or(config, &tls.Config{}).ServerName != tt.server || key.secure != (tt.server != "") || why != "" || (key.node != 0) != (tt.url == "") {
 			t.Errorf("%q: got %+v %s", tt.url, key, why)
 		}
 	}
@@ -225,9 +227,11 @@ func TestMQTTChannelAddress(t *testing.T) {
 		t.Error("no node, and no objection")
 	}
 	c, _ := newCommander(t, newFakeLog(), newTestMetrics())
-	if r := c.Send(t.Context(), target(fsm.ChannelMQTT, "mqtt://169.254.169.254"), Command{}); r.Outcome != Rejected || !strings.Contains(r.Detail, "upstream.allow") {
-		t.Errorf("got %+v", r)
-	}
+	t.Run("metadata service", func(t *testing.T) {
+		if r := c.Send(t.Context(), target(fsm.ChannelMQTT, "mqtt://169.254.169.254"), Command{}); r.Outcome != Rejected || !strings.Contains(r.Detail, "upstream.allow") {
+			t.Errorf("got %+v", r)
+		}
+	})
 }
 
 func TestMQTTOverTLS(t *testing.T) {

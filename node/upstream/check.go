@@ -89,11 +89,11 @@ func checkReferences(spec *fsm.ClusterSpec) (found []Finding) {
 	_, err = readCredential(spec.Channel.Credential)
 	refuse("channel.credential", err)
 	if spec.ManagementCA != "" {
-		_, _, err = readCA(spec.ManagementCA)
+		_, err = readCA(spec.ManagementCA)
 		refuse("management_ca", err)
 	}
 	if spec.TLS != nil && spec.TLS.CA != "" {
-		_, _, err = readCA(spec.TLS.CA)
+		_, err = readCA(spec.TLS.CA)
 		refuse("tls.ca", err)
 	}
 	return found

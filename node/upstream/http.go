@@ -35,7 +35,7 @@ type httpClient struct {
 
 // privateClient trusts the authorities behind one reference, as they were when it was made.
 type privateClient struct {
-	pem    string
+	roots  *x509.CertPool
 	client *http.Client
 }
 
@@ -68,14 +68,14 @@ func (h *httpClient) trusting(ref string) (*http.Client, error) {
 	if ref == "" {
 		return h.client, nil
 	}
-	text, roots, err := readCA(ref)
+	roots, err := readCA(ref)
 	if err != nil {
 		return nil, err
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	old := h.private[ref]
-	if old != nil && old.pem == text {
+	if old != nil && old.roots.Equal(roots) {
 		return old.client, nil
 	}
 	if old != nil {
@@ -83,7 +83,7 @@ func (h *httpClient) trusting(ref string) (*http.Client, error) {
 	} else if len(h.private) >= fsm.MaxClusters { // most are of references that no cluster has any more
 		h.forget()
 	}
-	h.private[ref] = &privateClient{pem: text, client: clientTrusting(h.guard, roots)}
+	h.private[ref] = &privateClient{roots: roots, client: clientTrusting(h.guard, roots)}
 	return h.private[ref].client, nil
 }
 

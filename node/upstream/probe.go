@@ -1,54 +1,52 @@
 package upstream
 
 import (
+	"cmp"
 	"context"
-	"crypto/rand"
-	"crypto/tls"
-	"encoding/hex"
 	"sync"
-	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/cause"
+	"github.com/turnout-mqtt/turnout/proxy/dial"
 )
 
-const (
-	probeTimeout  = 3 * time.Second
-	probeParallel = 16
-)
+const probeParallel = 16
 
-// probeMQTT asks the node at address whether it still serves MQTT: it connects as the cluster's spec says, sends a 3.1.1 CONNECT with a
-// clean session and a client identifier that no device has, and waits for a CONNACK (MQTT 3.1.1 §3.2). A refusing CONNACK is an answer too.
+// probeMQTT asks the node at address whether it still serves MQTT. Any CONNACK is an answer.
 func probeMQTT(ctx context.Context, g *Guard, spec *fsm.ClusterSpec, address string) ProbeResult {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	var config *tls.Config
-	if spec.TLS != nil {
-		// Any certificate will do: nothing secret is sent, and a node whose certificate is over is not gone.
-		config = &tls.Config{ServerName: nodeServerName(spec.TLS, address), MinVersion: tls.VersionTLS12, InsecureSkipVerify: true}
-	}
-	conn, err := dialMQTT(ctx, g, address, spec.ProxyProtocol, config)
-	if ClassOf(err) == ClassRefusedAddress {
+	// Any certificate will do: nothing secret is sent, and a node whose certificate has expired is not gone.
+	switch _, err := probeNode(ctx, g, wayOf(spec), unverified(spec), address); {
+	case err == nil:
+		return ProbeAnswered
+	case ClassOf(err) == ClassRefusedAddress:
 		return ProbeRefused
 	}
-	if err != nil {
-		return ProbeSilent
-	}
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
-	if connack(conn) != nil {
-		return ProbeSilent
-	}
-	return ProbeAnswered
+	return ProbeSilent
 }
 
-// probeConnect returns a CONNECT of MQTT 3.1.1 (§3.1): protocol name, level 4, clean session, keep alive 10 s, client identifier of 22
-// bytes, which every server must take (§3.1.3.1).
-func probeConnect() []byte {
-	var random [4]byte
-	_, _ = rand.Read(random[:]) // never fails
-	id := "turnout-probe-" + hex.EncodeToString(random[:])
-	p := []byte{0x10, byte(12 + len(id)), 0, 4, 'M', 'Q', 'T', 'T', 4, 0x02, 0, 10, 0, byte(len(id))}
-	return append(p, id...)
+// way is how to connect to the MQTT port of a node.
+type way struct{ tls, proxyHeader bool }
+
+func wayOf(spec *fsm.ClusterSpec) way {
+	return way{spec.TLS != nil, spec.ProxyProtocol != fsm.ProxyNone}
+}
+
+// unverified returns TLS settings that ask for the cluster's server name and accept any certificate.
+func unverified(spec *fsm.ClusterSpec) *fsm.UpstreamTLS {
+	return &fsm.UpstreamTLS{Insecure: true, ServerName: cmp.Or(spec.TLS, &fsm.UpstreamTLS{}).ServerName}
+}
+
+// probeNode probes through the guard. The error is of type *Error if there was no connection or the CA cannot be read;
+// otherwise it is that of the connection, for package cause.
+func probeNode(ctx context.Context, g *Guard, w way, t *fsm.UpstreamTLS, address string) (step cause.Step, err error) {
+	target := dial.Target{Address: address, ProxyHeader: w.proxyHeader}
+	if w.tls {
+		if target.TLS, err = dial.TLSConfig(t, address); err != nil {
+			return cause.Connecting, referenceError(t.CA, err)
+		}
+	}
+	_, step, err = dial.Dialer(g.DialContext).Probe(ctx, target)
+	return step, err
 }
 
 // probeAll probes nodes of a cluster, some at a time, and returns when all have a result.

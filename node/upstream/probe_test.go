@@ -66,6 +66,7 @@ func TestProbe(t *testing.T) {
 	}{
 		{"accepts", node(t, "\x20\x02\x00\x00", nil), ProbeAnswered},
 		{"refuses", node(t, "\x20\x02\x00\x05", nil), ProbeAnswered},
+		{"cannot serve", node(t, "\x20\x02\x00\x03", nil), ProbeAnswered},
 		{"session present", node(t, "\x20\x02\x01\x00", nil), ProbeAnswered},
 		{"HTTP", node(t, "HTTP/1.1 400 Bad Request\r\n\r\n", nil), ProbeSilent},
 		{"reserved flags", node(t, "\x20\x02\x02\x00", nil), ProbeSilent},

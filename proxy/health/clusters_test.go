@@ -1,4 +1,4 @@
-package proxy
+package health
 
 import (
 	"context"
@@ -11,7 +11,8 @@ import (
 	"github.com/turnout-mqtt/turnout/test/harness/tables"
 )
 
-// TestPulses probes clusters only while they have a standby, and knows for how long none or some of their nodes have answered.
+// TestPulses probes clusters only while they have a standby, and knows for how long none or some of their nodes have
+// answered.
 func TestPulses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tb := tables.New(t, fsm.Policy{Kind: fsm.PolicyRefuse})
@@ -19,33 +20,33 @@ func TestPulses(t *testing.T) {
 		tb.AddCluster("east", 1, tables.Up("e1", "h:3"))
 		var probes atomic.Int64
 		var up atomic.Bool
-		p := newPulses(tb.Tables, func(_ context.Context, c *fsm.Cluster, n fsm.Node) bool {
+		p := NewClusterProber(tb.Tables, func(_ context.Context, c *fsm.Cluster, n fsm.Node) bool {
 			probes.Add(1)
 			return c.Name == "west" && n.Name == "w2" && up.Load()
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan struct{})
-		go func() { defer close(done); p.run(ctx) }()
-		sleep(ctx, time.Hour)
-		if n := probes.Load(); n != 0 || len(p.list(time.Now())) != 0 {
+		go func() { defer close(done); p.Run(ctx) }()
+		time.Sleep(time.Hour)
+		if n := probes.Load(); n != 0 || len(p.Pulses(time.Now())) != 0 {
 			t.Errorf("%d probes of clusters without a standby", n)
 		}
 		tb.EditSpec(func(s *fsm.ClusterSpec) { s.Standby = "east" })
 		want := func(answers, changed bool, least time.Duration) {
 			t.Helper()
-			got := p.list(time.Now())
+			got := p.Pulses(time.Now())
 			if len(got) != 1 || got[0].Cluster != tb.Topology().Cluster("west").ID || got[0].Answers != answers || got[0].Changed != changed || got[0].For < least || got[0].For > least+2*pulsePause {
 				t.Errorf("got %+v", got)
 			}
 		}
-		sleep(ctx, time.Minute)
+		time.Sleep(time.Minute)
 		want(false, false, time.Minute-pulsePause)
 		up.Store(true)
-		sleep(ctx, time.Hour)
+		time.Sleep(time.Hour)
 		want(true, true, time.Hour-pulsePause)
 		tb.EditSpec(func(s *fsm.ClusterSpec) { s.Standby = "" })
-		sleep(ctx, time.Minute)
-		if got := p.list(time.Now()); len(got) != 0 {
+		time.Sleep(time.Minute)
+		if got := p.Pulses(time.Now()); len(got) != 0 {
 			t.Errorf("got %+v", got)
 		}
 		cancel()

@@ -1,7 +1,8 @@
-package proxy
+package health
 
 import (
 	"context"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,12 +25,11 @@ type Pulse struct {
 	Changed bool          // it has seen the opposite before
 }
 
-// pulses probes the clusters that have a standby. Devices would not tell enough: in the night there may be none, and those that are at the standby do not try
-// their own cluster.
-type pulses struct {
+// ClusterProber probes the clusters that have a standby. Devices would not tell enough: in the night there may be none,
+// and those that are at the standby do not try their own cluster.
+type ClusterProber struct {
 	tables *fsm.Tables
-	probe  func(context.Context, *fsm.Cluster, fsm.Node) bool
-	pause  time.Duration // pulsePause
+	probe  Probe
 
 	mu       sync.Mutex // guards clusters
 	clusters map[fsm.ClusterID]*pulse
@@ -40,14 +40,13 @@ type pulse struct {
 	since            time.Time
 }
 
-func newPulses(t *fsm.Tables, probe func(context.Context, *fsm.Cluster, fsm.Node) bool) *pulses {
-	return &pulses{tables: t, probe: probe, pause: pulsePause, clusters: map[fsm.ClusterID]*pulse{}}
+// NewClusterProber allocates; Run begins to probe.
+func NewClusterProber(t *fsm.Tables, probe Probe) *ClusterProber {
+	return &ClusterProber{tables: t, probe: probe, clusters: map[fsm.ClusterID]*pulse{}}
 }
 
 // Pulses returns what this gateway has seen of the clusters that have a standby.
-func (g *Gateway) Pulses() []Pulse { return g.pulses.list(time.Now()) }
-
-func (p *pulses) list(now time.Time) (out []Pulse) {
+func (p *ClusterProber) Pulses(now time.Time) (out []Pulse) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for id, c := range p.clusters {
@@ -56,20 +55,23 @@ func (p *pulses) list(now time.Time) (out []Pulse) {
 	return out
 }
 
-// run probes until ctx ends. Without a cluster that has a standby, it only waits for one.
-func (p *pulses) run(ctx context.Context) {
+// Run probes until ctx ends. Without a cluster that has a standby, it only waits for one.
+func (p *ClusterProber) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		topo := p.tables.Topology()
-		if p.round(ctx, topo) {
-			sleep(ctx, p.pause)
+		if p.probeAll(ctx, topo) {
+			select {
+			case <-ctx.Done():
+			case <-time.After(pulsePause):
+			}
 		} else if _, err := p.tables.WaitTopology(ctx, topo); err != nil {
 			return
 		}
 	}
 }
 
-// round probes all clusters that have a standby, and forgets the others. It returns false if there is none.
-func (p *pulses) round(ctx context.Context, topo *fsm.Topology) bool {
+// probeAll probes all clusters that have a standby, and forgets the others. It returns false if there is none.
+func (p *ClusterProber) probeAll(ctx context.Context, topo *fsm.Topology) bool {
 	var probes sync.WaitGroup
 	watched := map[fsm.ClusterID]bool{}
 	for _, c := range topo.Clusters {
@@ -78,27 +80,23 @@ func (p *pulses) round(ctx context.Context, topo *fsm.Topology) bool {
 		}
 		watched[c.ID] = true
 		probes.Go(func() {
-			if answers := p.answers(ctx, c); ctx.Err() == nil {
-				p.note(c.ID, answers, time.Now())
+			if answers := p.anyNodeAnswers(ctx, c); ctx.Err() == nil {
+				p.recordProbe(c.ID, answers, time.Now())
 			}
 		})
 	}
 	probes.Wait()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for id := range p.clusters {
-		if !watched[id] {
-			delete(p.clusters, id)
-		}
-	}
+	maps.DeleteFunc(p.clusters, func(id fsm.ClusterID, _ *pulse) bool { return !watched[id] })
 	return len(watched) > 0
 }
 
-// answers reports whether a node of the cluster accepts devices. It stops at the first one.
-func (p *pulses) answers(ctx context.Context, c *fsm.Cluster) bool {
+// anyNodeAnswers reports whether a node of the cluster accepts devices. It stops at the first one.
+func (p *ClusterProber) anyNodeAnswers(ctx context.Context, c *fsm.Cluster) bool {
 	ctx, found := context.WithCancel(ctx)
 	defer found()
-	var any atomic.Bool
+	var answered atomic.Bool
 	var probes sync.WaitGroup
 	slots := make(chan struct{}, pulseProbes)
 	for i := range c.Nodes {
@@ -107,22 +105,22 @@ func (p *pulses) answers(ctx context.Context, c *fsm.Cluster) bool {
 			continue
 		}
 		slots <- struct{}{}
-		if any.Load() {
+		if answered.Load() {
 			break
 		}
 		probes.Go(func() {
 			defer func() { <-slots }()
 			if ctx.Err() == nil && p.probe(ctx, c, n) {
-				any.Store(true)
+				answered.Store(true)
 				found()
 			}
 		})
 	}
 	probes.Wait()
-	return any.Load()
+	return answered.Load()
 }
 
-func (p *pulses) note(id fsm.ClusterID, answers bool, now time.Time) {
+func (p *ClusterProber) recordProbe(id fsm.ClusterID, answers bool, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch c := p.clusters[id]; {

@@ -1,4 +1,4 @@
-package proxy
+package dial
 
 import (
 	"fmt"
@@ -30,10 +30,10 @@ func TestSourcePortShortage(t *testing.T) {
 		"long ago":         {nil, noPort, time.Minute, 0, ""},
 		"another error":    {nil, syscall.ECONNREFUSED, time.Second, 0, ""},
 	} {
-		var p sourcePorts
-		p.refused(tc.err, now.Add(-tc.after))
-		if got := p.judge(tc.used, 1000, now); got != tc.want || p.inUse() != tc.share {
-			t.Errorf("%s: %q, share %v", name, got, p.inUse())
+		var p SourcePorts
+		p.NoteDialError(tc.err, now.Add(-tc.after))
+		if got := p.describeShortage(tc.used, 1000, now); got != tc.want || p.InUse() != tc.share {
+			t.Errorf("%s: %q, share %v", name, got, p.InUse())
 		}
 	}
 }

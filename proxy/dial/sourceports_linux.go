@@ -1,4 +1,4 @@
-package proxy
+package dial
 
 import (
 	"encoding/binary"
@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// portRange returns the first and last port that the kernel chooses from.
-func portRange() (low, high uint16) {
+// PortRange returns the first and last port that the kernel chooses from.
+func PortRange() (low, high uint16) {
 	text, err := os.ReadFile("/proc/sys/net/ipv4/ip_local_port_range")
 	if err == nil {
 		_, err = fmt.Sscan(string(text), &low, &high)
@@ -30,7 +30,8 @@ const (
 	diagSockID      = 4 // in the answer: source port, destination port, source address, destination address
 )
 
-// connectionsTo counts the connections from local ports of a range to these ports, those in TIME_WAIT included (sock_diag(7)).
+// connectionsTo counts the connections from local ports of a range to these ports, those in TIME_WAIT included
+// (sock_diag(7)).
 func connectionsTo(ports []uint16, low, high uint16) (map[portPair]int, error) {
 	used := map[portPair]int{}
 	if len(ports) == 0 {
@@ -64,7 +65,8 @@ func connectionsTo(ports []uint16, low, high uint16) (map[portPair]int, error) {
 	return used, nil
 }
 
-// listConnections calls f with the inet_diag_msg of each TCP connection of a family. Where there is one destination port, the kernel sends no others.
+// listConnections calls f with the inet_diag_msg of each TCP connection of a family. Where there is one destination
+// port, the kernel sends no others.
 func listConnections(fd int, family byte, ports []uint16, f func([]byte)) error {
 	request := make([]byte, diagRequestSize)
 	binary.NativeEndian.PutUint32(request, diagRequestSize)

@@ -1,4 +1,4 @@
-package proxy
+package health
 
 import (
 	"testing"
@@ -8,16 +8,16 @@ import (
 )
 
 // recovering is a node that was in a cool-down and has served its first device just now.
-func recovering(t *testing.T) (h *health, now *time.Time) {
+func recovering(t *testing.T) (h *Tracker, now *time.Time) {
 	now = new(time.Time)
 	*now = time.Unix(1000, 0)
-	h = newHealth(func() time.Time { return *now })
-	h.failed(1)
+	h = NewTracker(func() time.Time { return *now })
+	h.Failed(1)
 	*now = now.Add(firstCoolDown)
-	if !h.allow(1) {
+	if !h.Allow(1) {
 		t.Fatal("no probe after the cool-down")
 	}
-	h.succeeded(1)
+	h.Succeeded(1)
 	if h.Cooling(1) || h.failing.Load() != 0 {
 		t.Fatal("ailing after a success")
 	}
@@ -30,15 +30,15 @@ func TestSlowStart(t *testing.T) {
 	for second := range int(slowStart / time.Second) {
 		got := 0
 		for i := range 3 * want {
-			if h.allow(1) {
+			if h.Allow(1) {
 				got++
 				if i%7 == 0 {
-					h.succeeded(1) // does not begin anew
+					h.Succeeded(1) // does not begin anew
 				} else {
-					h.released(1)
+					h.Released(1)
 				}
 			}
-			if !h.allow(2) {
+			if !h.Allow(2) {
 				t.Fatal("another node is held back")
 			}
 		}
@@ -50,7 +50,7 @@ func TestSlowStart(t *testing.T) {
 		want *= 2
 	}
 	for range 100 * want {
-		if !h.allow(1) {
+		if !h.Allow(1) {
 			t.Fatal("held back after the slow start")
 		}
 	}
@@ -63,27 +63,27 @@ func TestSlowStart(t *testing.T) {
 func TestSlowStartSparesFew(t *testing.T) {
 	h, _ := recovering(t)
 	for range slowStartRate {
-		if !h.allow(1) {
+		if !h.Allow(1) {
 			t.Fatal("one of a few devices is kept from home")
 		}
 	}
-	if h.allow(1) {
+	if h.Allow(1) {
 		t.Error("a crowd is not held back")
 	}
 }
 
 func TestSlowStartEndsByItself(t *testing.T) {
 	h, now := recovering(t)
-	h.failed(3)
+	h.Failed(3)
 	*now = now.Add(firstCoolDown)
-	h.succeeded(3)
+	h.Succeeded(3)
 	*now = now.Add(slowStart - firstCoolDown)
-	h.allow(2) // any device at any node
+	h.Allow(2) // any device at any node
 	if h.tracked.Load() != 1 || h.nodes[3] == nil {
 		t.Error("the first of two slow starts is over, and only that one")
 	}
 	*now = now.Add(firstCoolDown)
-	h.allow(2)
+	h.Allow(2)
 	if h.tracked.Load() != 0 {
 		t.Error("noted for ever")
 	}
@@ -91,31 +91,31 @@ func TestSlowStartEndsByItself(t *testing.T) {
 
 func TestFailureEndsSlowStart(t *testing.T) {
 	h, now := recovering(t)
-	h.doubted(1)
-	h.doubted(1)
-	h.succeeded(1)
-	h.doubted(1)
-	if h.Cooling(1) || !h.allow(1) {
+	h.Doubted(1)
+	h.Doubted(1)
+	h.Succeeded(1)
+	h.Doubted(1)
+	if h.Cooling(1) || !h.Allow(1) {
 		t.Error("doubts that were not in a row are a failure")
 	}
-	h.doubted(1)
-	h.doubted(1)
+	h.Doubted(1)
+	h.Doubted(1)
 	if !h.Cooling(1) || h.failing.Load() != 1 {
 		t.Error("three doubts in a row are no failure")
 	}
 	*now = now.Add(firstCoolDown)
-	if !h.allow(1) || h.allow(1) {
+	if !h.Allow(1) || h.Allow(1) {
 		t.Error("want one probe")
 	}
-	h.succeeded(1)
+	h.Succeeded(1)
 	for range slowStartRate {
-		h.allow(1)
+		h.Allow(1)
 	}
-	if h.allow(1) {
+	if h.Allow(1) {
 		t.Error("the second slow start does not begin anew")
 	}
-	h.forget(func(fsm.NodeID) bool { return false })
-	if !h.allow(1) || h.tracked.Load() != 0 {
+	h.Retain(func(fsm.NodeID) bool { return false })
+	if !h.Allow(1) || h.tracked.Load() != 0 {
 		t.Error("remembered after it has left the cluster")
 	}
 }
@@ -123,13 +123,13 @@ func TestFailureEndsSlowStart(t *testing.T) {
 // TestDoubtDuringSlowStart has the doubt outlive the slow start.
 func TestDoubtDuringSlowStart(t *testing.T) {
 	h, now := recovering(t)
-	h.doubted(1)
+	h.Doubted(1)
 	*now = now.Add(slowStart)
-	if !h.allow(1) || h.failing.Load() != 1 {
+	if !h.Allow(1) || h.failing.Load() != 1 {
 		t.Error("the slow start does not end, or the doubt is forgotten")
 	}
-	h.doubted(1)
-	h.doubted(1)
+	h.Doubted(1)
+	h.Doubted(1)
 	if !h.Cooling(1) {
 		t.Error("three doubts in a row are no failure")
 	}
@@ -137,50 +137,50 @@ func TestDoubtDuringSlowStart(t *testing.T) {
 
 func TestHealth(t *testing.T) {
 	now := time.Unix(1000, 0)
-	h := newHealth(func() time.Time { return now })
-	if h.Cooling(1) || !h.allow(1) {
+	h := NewTracker(func() time.Time { return now })
+	if h.Cooling(1) || !h.Allow(1) {
 		t.Error("a node is ill from the start")
 	}
 	for i, pause := range []time.Duration{250, 500, 1000, 2000, 2000} {
-		h.failed(1)
-		h.failed(1) // of the same burst
+		h.Failed(1)
+		h.Failed(1) // of the same burst
 		pause *= time.Millisecond
 		now = now.Add(pause - 1)
-		if !h.Cooling(1) || h.allow(1) {
+		if !h.Cooling(1) || h.Allow(1) {
 			t.Errorf("failure %d: over before %s", i, pause)
 		}
 		now = now.Add(1)
 		if h.Cooling(1) {
 			t.Errorf("failure %d: not over after %s", i, pause)
 		}
-		if !h.allow(1) {
+		if !h.Allow(1) {
 			t.Errorf("failure %d: no probe", i)
 		}
-		if h.allow(1) || !h.Cooling(1) {
+		if h.Allow(1) || !h.Cooling(1) {
 			t.Errorf("failure %d: two probes", i)
 		}
 	}
-	h.released(1)
-	if h.Cooling(1) || !h.allow(1) {
+	h.Released(1)
+	if h.Cooling(1) || !h.Allow(1) {
 		t.Error("a probe that was given up must make room for the next")
 	}
-	h.succeeded(1)
+	h.Succeeded(1)
 	if h.Cooling(1) || h.failing.Load() != 0 {
 		t.Error("ill after a success")
 	}
-	h.failed(1)
-	h.failed(2)
-	h.forget(func(id fsm.NodeID) bool { return id == 2 })
+	h.Failed(1)
+	h.Failed(2)
+	h.Retain(func(id fsm.NodeID) bool { return id == 2 })
 	if h.Cooling(1) || !h.Cooling(2) || h.failing.Load() != 1 {
 		t.Error("forget did not forget the node that is gone")
 	}
 }
 
 func BenchmarkHealthBegin(b *testing.B) {
-	h := newHealth(time.Now)
+	h := NewTracker(time.Now)
 	b.ReportAllocs()
 	for b.Loop() {
-		h.allow(1)
-		h.succeeded(1)
+		h.Allow(1)
+		h.Succeeded(1)
 	}
 }

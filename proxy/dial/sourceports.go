@@ -1,4 +1,4 @@
-package proxy
+package dial
 
 import (
 	"cmp"
@@ -13,10 +13,13 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
 )
 
-// Each connection to a broker node takes one source port of the gateway, and so does a connection for a minute after the gateway has closed it first
-// (TIME_WAIT). Ports are counted for each pair of addresses: the same port can lead to two nodes.
+// Each connection to a broker node takes one source port of the gateway, and so does a connection for a minute after
+// the gateway has closed it first (TIME_WAIT). Ports are counted for each pair of addresses: the same port can lead to
+// two nodes.
 
 const (
 	// portsShort is the share of the source ports from which the gateway reports a shortage.
@@ -31,37 +34,33 @@ type portPair struct {
 	to   netip.AddrPort
 }
 
-// sourcePorts keeps how many source ports are in use. Event loops call refused, one goroutine calls check.
-type sourcePorts struct {
+// SourcePorts keeps how many source ports are in use. Event loops call NoteDialError, one goroutine calls Check.
+type SourcePorts struct {
 	lastRefused atomic.Int64  // Unix time of the last dial without a free port, in nanoseconds; 0: none
 	share       atomic.Uint64 // bits of the largest share in use
 }
 
-// refused notes that a dial failed. It only looks at errors about ports.
-func (p *sourcePorts) refused(err error, now time.Time) {
+// NoteDialError notes that a dial failed. It only looks at errors about ports.
+func (p *SourcePorts) NoteDialError(err error, now time.Time) {
 	if errors.Is(err, syscall.EADDRNOTAVAIL) {
 		p.lastRefused.Store(now.UnixNano())
 	}
 }
 
-// inUse returns the largest share of source ports in use that the last check found.
-func (p *sourcePorts) inUse() float64 { return math.Float64frombits(p.share.Load()) }
+// InUse returns the largest share of source ports in use that the last check found.
+func (p *SourcePorts) InUse() float64 { return math.Float64frombits(p.share.Load()) }
 
-// CheckSourcePorts counts the source ports in use and returns what is wrong, "" for nothing. It reads the kernel's list of connections, which takes
-// milliseconds. Elsewhere than on Linux it only knows of dials that found no port.
-func (g *Gateway) CheckSourcePorts(now time.Time) string {
-	nodes := g.nodePorts()
-	low, high := portRange()
-	used, err := connectionsTo(nodes, low, high)
-	if err != nil {
-		g.log.Debug("source ports not counted", "err", err)
-	}
-	return g.ports.judge(used, int(high)-int(low)+1, now)
+// Check counts the source ports in use and describes a shortage, "" for none. It reads the kernel's list of
+// connections, which takes milliseconds. With an error, and outside Linux, it only knows of dials that found no port.
+func (p *SourcePorts) Check(topo *fsm.Topology, now time.Time) (shortage string, err error) {
+	low, high := PortRange()
+	used, err := connectionsTo(nodePorts(topo), low, high)
+	return p.describeShortage(used, int(high)-int(low)+1, now), err
 }
 
 // nodePorts returns the ports of all broker nodes, sorted.
-func (g *Gateway) nodePorts() (ports []uint16) {
-	for _, c := range g.tables.Topology().Clusters {
+func nodePorts(topo *fsm.Topology) (ports []uint16) {
+	for _, c := range topo.Clusters {
 		for i := range c.Nodes {
 			if _, text, err := net.SplitHostPort(c.Nodes[i].Address); err == nil {
 				if port, err := strconv.ParseUint(text, 10, 16); err == nil {
@@ -74,8 +73,9 @@ func (g *Gateway) nodePorts() (ports []uint16) {
 	return slices.Compact(ports)
 }
 
-// judge keeps the largest share of the ports in use and describes a shortage. of is how many ports there are for each pair.
-func (p *sourcePorts) judge(used map[portPair]int, of int, now time.Time) string {
+// describeShortage keeps the largest share of the ports in use and describes a shortage. of is how many ports there are
+// for each pair.
+func (p *SourcePorts) describeShortage(used map[portPair]int, of int, now time.Time) string {
 	var short []portPair
 	most := 0.0
 	for pair, n := range used {
@@ -94,7 +94,8 @@ func (p *sourcePorts) judge(used map[portPair]int, of int, now time.Time) string
 			texts = append(texts, fmt.Sprintf("%d more", len(short)-i))
 			break
 		}
-		texts = append(texts, fmt.Sprintf("%d of %d source ports from %s to broker node %s are in use", used[pair], of, pair.from, pair.to))
+		texts = append(texts, fmt.Sprintf("%d of %d source ports from %s to broker node %s are in use",
+			used[pair], of, pair.from, pair.to))
 	}
 	if last := p.lastRefused.Load(); last != 0 && now.Sub(time.Unix(0, last)) < portsRefusedFor {
 		texts = append(texts, "a connection to a broker node failed because no source port was free")

@@ -1,4 +1,4 @@
-package proxy
+package dial
 
 import (
 	"context"
@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// nameFresh is how long the answer for a name is used. After half of that time the next question starts a new lookup in the background, so that
-	// nobody waits for a name in steady use.
+	// nameFresh is how long the answer for a name is used. After half of that time the next question starts a new
+	// lookup in the background, so that nobody waits for a name in steady use.
 	nameFresh = 10 * time.Second
 	// nameStale is how long the last answer is used while lookups fail.
 	nameStale = 5 * time.Minute
@@ -30,28 +30,30 @@ const (
 // errResolverClosed is the answer while the gateway is closing.
 var errResolverClosed = errors.New("resolver is closed")
 
-// resolver resolves the addresses of nodes, "host:port". Most of them are IP addresses. Names are looked up once at a time and remembered; they come
-// from the tables, so there are no more of them than nodes. Which addresses may be dialed is decided elsewhere.
+// Resolver resolves the addresses of nodes, "host:port". Most of them are IP addresses. Names are looked up once at a
+// time and remembered; they come from the tables, so there are no more of them than nodes. Which addresses may be
+// dialed is decided elsewhere.
 //
-// It does not use singleflight, because that needs a goroutine for each waiting device. Here a waiting device is a callback, and after a reconnect
-// storm there are thousands.
-type resolver struct {
-	lookup func(ctx context.Context, host string) ([]netip.Addr, error)
+// It does not use singleflight, because that needs a goroutine for each waiting device. Here a waiting device is a
+// callback, and after a reconnect storm there are thousands.
+type Resolver struct {
+	// Lookup asks the system. Tests replace it before the first use.
+	Lookup func(ctx context.Context, host string) ([]netip.Addr, error)
 	now    func() time.Time
 	ctx    context.Context // ends when close is called
 	cancel context.CancelFunc
 	work   sync.WaitGroup
 
 	mu      sync.Mutex // guards everything below; never held while done or lookup is called
-	names   map[string]*resolved
-	swept   time.Time   // when unused names were last dropped
-	pending []*resolved // wait for one of maxLookups
+	names   map[string]*cachedName
+	swept   time.Time     // when unused names were last dropped
+	pending []*cachedName // wait for one of maxLookups
 	workers int
 	closed  bool
 }
 
-// resolved is a name with its addresses.
-type resolved struct {
+// cachedName is a name with its addresses.
+type cachedName struct {
 	host    string
 	addrs   []netip.Addr // result of the last successful lookup
 	at      time.Time    // when that was
@@ -63,24 +65,24 @@ type resolved struct {
 	waiting []waitingDial
 }
 
-// waitingDial is a caller of resolve that waits for a lookup.
+// waitingDial is a caller of Resolve that waits for a lookup.
 type waitingDial struct {
 	port uint16
 	done func(netip.AddrPort, error)
 }
 
 // newResolver returns a resolver that uses the system's.
-func newResolver(now func() time.Time) *resolver {
-	r := &resolver{now: now, names: map[string]*resolved{}}
+func newResolver(now func() time.Time) *Resolver {
+	r := &Resolver{now: now, names: map[string]*cachedName{}}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
-	r.lookup = func(ctx context.Context, host string) ([]netip.Addr, error) {
+	r.Lookup = func(ctx context.Context, host string) ([]netip.Addr, error) {
 		return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	}
 	return r
 }
 
-// resolve calls done exactly once: before it returns if the answer is known, otherwise later from another goroutine.
-func (r *resolver) resolve(address string, done func(netip.AddrPort, error)) {
+// Resolve calls done exactly once: before it returns if the answer is known, otherwise later from another goroutine.
+func (r *Resolver) Resolve(address string, done func(netip.AddrPort, error)) {
 	if looksLiteral(address) {
 		if a, err := netip.ParseAddrPort(address); err == nil {
 			done(netip.AddrPortFrom(a.Addr().Unmap(), a.Port()), nil)
@@ -92,20 +94,20 @@ func (r *resolver) resolve(address string, done func(netip.AddrPort, error)) {
 		done(netip.AddrPort{}, err)
 		return
 	}
-	addr, known, err := r.ask(host, port, done)
+	addr, known, err := r.answerOrEnqueue(host, port, done)
 	if known {
 		done(addr, err)
 	}
 }
 
-// wait is resolve for a goroutine that may wait.
-func (r *resolver) wait(ctx context.Context, address string) (netip.AddrPort, error) {
+// resolveBlocking is Resolve for a goroutine that may wait.
+func (r *Resolver) resolveBlocking(ctx context.Context, address string) (netip.AddrPort, error) {
 	type answer struct {
 		to  netip.AddrPort
 		err error
 	}
 	answers := make(chan answer, 1)
-	r.resolve(address, func(to netip.AddrPort, err error) { answers <- answer{to, err} })
+	r.Resolve(address, func(to netip.AddrPort, err error) { answers <- answer{to, err} })
 	select {
 	case a := <-answers:
 		return a.to, a.err
@@ -114,8 +116,8 @@ func (r *resolver) wait(ctx context.Context, address string) (netip.AddrPort, er
 	}
 }
 
-// ask answers from memory, or adds the caller to those that wait.
-func (r *resolver) ask(host string, port uint16, done func(netip.AddrPort, error)) (addr netip.AddrPort, known bool, err error) {
+// answerOrEnqueue answers from memory, or adds the caller to those that wait.
+func (r *Resolver) answerOrEnqueue(host string, port uint16, done func(netip.AddrPort, error)) (addr netip.AddrPort, known bool, err error) {
 	now := r.now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -124,15 +126,15 @@ func (r *resolver) ask(host string, port uint16, done func(netip.AddrPort, error
 	}
 	n := r.names[host]
 	if n == nil {
-		r.sweep(now)
-		n = &resolved{host: strings.Clone(host)}
+		r.dropUnusedNames(now)
+		n = &cachedName{host: strings.Clone(host)}
 		r.names[n.host] = n
 	}
 	n.used = now
 	age := now.Sub(n.at)
 	resting := n.err != nil && now.Sub(n.failed) < nameRetry
 	if !resting && age >= nameFresh/2 {
-		r.begin(n)
+		r.startLookup(n)
 	}
 	switch {
 	case len(n.addrs) > 0 && (age < nameFresh || n.err != nil && age < nameStale):
@@ -145,8 +147,8 @@ func (r *resolver) ask(host string, port uint16, done func(netip.AddrPort, error
 	return netip.AddrPort{}, false, nil
 }
 
-// begin starts a lookup of the name, unless there is one. The caller holds r.mu.
-func (r *resolver) begin(n *resolved) {
+// startLookup starts a lookup of the name, unless there is one. The caller holds r.mu.
+func (r *Resolver) startLookup(n *cachedName) {
 	if n.running {
 		return
 	}
@@ -154,12 +156,12 @@ func (r *resolver) begin(n *resolved) {
 	r.pending = append(r.pending, n)
 	if r.workers < maxLookups {
 		r.workers++
-		r.work.Go(r.lookups)
+		r.work.Go(r.runLookups)
 	}
 }
 
-// lookups looks up pending names until there are none.
-func (r *resolver) lookups() {
+// runLookups looks up pending names until there are none.
+func (r *Resolver) runLookups() {
 	for {
 		r.mu.Lock()
 		if len(r.pending) == 0 {
@@ -172,14 +174,14 @@ func (r *resolver) lookups() {
 		r.pending = r.pending[1:]
 		r.mu.Unlock()
 		ctx, cancel := context.WithTimeout(r.ctx, lookupTimeout)
-		addrs, err := r.lookup(ctx, n.host)
+		addrs, err := r.Lookup(ctx, n.host)
 		cancel()
-		r.answer(n, addrs, err)
+		r.finishLookup(n, addrs, err)
 	}
 }
 
-// answer stores the result of a lookup and calls everybody who waits for it.
-func (r *resolver) answer(n *resolved, addrs []netip.Addr, err error) {
+// finishLookup stores the result of a lookup and calls everybody who waits for it.
+func (r *Resolver) finishLookup(n *cachedName, addrs []netip.Addr, err error) {
 	if err == nil && len(addrs) == 0 {
 		err = errors.New("name has no address")
 	}
@@ -189,7 +191,7 @@ func (r *resolver) answer(n *resolved, addrs []netip.Addr, err error) {
 	if err != nil {
 		n.err, n.failed = fmt.Errorf("resolve node: %w", err), now
 	} else {
-		n.addrs, n.at, n.err = usable(addrs), now, nil
+		n.addrs, n.at, n.err = usableAddresses(addrs), now, nil
 	}
 	known, stale, next := n.addrs, now.Sub(n.at) >= nameStale, n.next
 	waiting := n.waiting
@@ -206,9 +208,9 @@ func (r *resolver) answer(n *resolved, addrs []netip.Addr, err error) {
 	}
 }
 
-// usable returns the addresses to dial in turn. The system's resolver puts an address first that this host can reach (RFC 6724), so only addresses of
-// that family are used.
-func usable(addrs []netip.Addr) []netip.Addr {
+// usableAddresses returns the addresses to dial in turn. The system's resolver puts an address first that this host can
+// reach (RFC 6724), so only addresses of that family are used.
+func usableAddresses(addrs []netip.Addr) []netip.Addr {
 	list := make([]netip.Addr, 0, min(len(addrs), maxAddresses))
 	for _, a := range addrs {
 		if a = a.Unmap(); len(list) < maxAddresses && a.Is4() == addrs[0].Unmap().Is4() {
@@ -218,8 +220,8 @@ func usable(addrs []netip.Addr) []netip.Addr {
 	return list
 }
 
-// sweep drops names that were not asked for lately. It looks once every nameStale. The caller holds r.mu.
-func (r *resolver) sweep(now time.Time) {
+// dropUnusedNames drops names that were not asked for lately. It looks once every nameStale. The caller holds r.mu.
+func (r *Resolver) dropUnusedNames(now time.Time) {
 	if now.Sub(r.swept) < nameStale {
 		return
 	}
@@ -231,8 +233,8 @@ func (r *resolver) sweep(now time.Time) {
 	}
 }
 
-// close cancels the lookups, whose callers get an error, and returns when the last one has ended.
-func (r *resolver) close() {
+// Close cancels the lookups, whose callers get an error, and returns when the last one has ended.
+func (r *Resolver) Close() {
 	r.mu.Lock()
 	r.closed = true
 	r.mu.Unlock()
@@ -240,7 +242,8 @@ func (r *resolver) close() {
 	r.work.Wait()
 }
 
-// looksLiteral tells what may be an IP address from what can only be a name. Parsing a name as an address would allocate an error.
+// looksLiteral tells what may be an IP address from what can only be a name. Parsing a name as an address would
+// allocate an error.
 func looksLiteral(address string) bool {
 	return address != "" && (address[0] == '[' || address[0] >= '0' && address[0] <= '9')
 }

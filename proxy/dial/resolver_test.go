@@ -1,4 +1,4 @@
-package proxy
+package dial
 
 import (
 	"context"
@@ -14,7 +14,7 @@ import (
 
 // scriptedNames is a resolver over a script, to be used within a synctest bubble.
 type scriptedNames struct {
-	*resolver
+	*Resolver
 	t  *testing.T
 	mu sync.Mutex
 	// answer is what a lookup brings; it may wait.
@@ -26,8 +26,8 @@ type scriptedNames struct {
 }
 
 func newScriptedNames(t *testing.T, answer func(ctx context.Context, host string) ([]netip.Addr, error)) *scriptedNames {
-	n := &scriptedNames{resolver: newResolver(time.Now), t: t, answer: answer}
-	n.lookup = func(ctx context.Context, host string) ([]netip.Addr, error) {
+	n := &scriptedNames{Resolver: newResolver(time.Now), t: t, answer: answer}
+	n.Lookup = func(ctx context.Context, host string) ([]netip.Addr, error) {
 		n.asking.Lock()
 		n.mu.Lock()
 		n.lookups++
@@ -43,7 +43,7 @@ func newScriptedNames(t *testing.T, answer func(ctx context.Context, host string
 		}()
 		return f(ctx, host)
 	}
-	t.Cleanup(n.close)
+	t.Cleanup(n.Close)
 	return n
 }
 
@@ -57,7 +57,7 @@ func (n *scriptedNames) set(answer func(ctx context.Context, host string) ([]net
 func (n *scriptedNames) get(address string) (answer string, now bool) {
 	done := make(chan string, 1)
 	n.asking.Lock()
-	n.resolve(address, func(a netip.AddrPort, err error) {
+	n.Resolve(address, func(a netip.AddrPort, err error) {
 		if err != nil {
 			done <- "error: " + err.Error()
 			return
@@ -122,16 +122,16 @@ func TestResolveLiterals(t *testing.T) {
 
 func TestResolveLiteralDoesNotAllocate(t *testing.T) {
 	r := newResolver(time.Now)
-	defer r.close()
+	defer r.Close()
 	done := func(netip.AddrPort, error) {}
-	if n := testing.AllocsPerRun(100, func() { r.resolve("10.20.30.40:1883", done) }); n > 0 {
+	if n := testing.AllocsPerRun(100, func() { r.Resolve("10.20.30.40:1883", done) }); n > 0 {
 		t.Errorf("a literal costs %v allocations", n)
 	}
-	r.lookup = addrs("10.0.0.1")
+	r.Lookup = addrs("10.0.0.1")
 	waiting := make(chan struct{})
-	r.resolve("node-1.example:1883", func(netip.AddrPort, error) { close(waiting) })
+	r.Resolve("node-1.example:1883", func(netip.AddrPort, error) { close(waiting) })
 	<-waiting
-	if n := testing.AllocsPerRun(100, func() { r.resolve("node-1.example:1883", done) }); n > 0 {
+	if n := testing.AllocsPerRun(100, func() { r.Resolve("node-1.example:1883", done) }); n > 0 {
 		t.Errorf("a known name costs %v allocations", n)
 	}
 }
@@ -208,10 +208,10 @@ func TestOneLookupForAName(t *testing.T) {
 		})
 		answers := make(chan error, 1000)
 		for range 100 {
-			n.resolve("node:1883", func(_ netip.AddrPort, err error) { answers <- err })
+			n.Resolve("node:1883", func(_ netip.AddrPort, err error) { answers <- err })
 		}
 		for i := range 900 {
-			n.resolve(fmt.Sprintf("node-%d:1883", i), func(_ netip.AddrPort, err error) { answers <- err })
+			n.Resolve(fmt.Sprintf("node-%d:1883", i), func(_ netip.AddrPort, err error) { answers <- err })
 		}
 		synctest.Wait()
 		if n.count() != maxLookups || len(answers) != 0 {
@@ -239,10 +239,10 @@ func TestResolverCloses(t *testing.T) {
 		n := newScriptedNames(t, hangs)
 		answers := make(chan error, 50)
 		for i := range 50 {
-			n.resolve(fmt.Sprintf("node-%d:1883", i), func(_ netip.AddrPort, err error) { answers <- err })
+			n.Resolve(fmt.Sprintf("node-%d:1883", i), func(_ netip.AddrPort, err error) { answers <- err })
 		}
 		begin := time.Now()
-		n.close()
+		n.Close()
 		for range 50 {
 			if err := <-answers; err == nil {
 				t.Error("answered by a closed resolver")
@@ -252,28 +252,28 @@ func TestResolverCloses(t *testing.T) {
 			t.Error("close waited for a lookup")
 		}
 		n.want("node:1883", "error: "+errResolverClosed.Error(), true)
-		n.close()
+		n.Close()
 	})
 }
 
 func BenchmarkResolve(b *testing.B) {
 	r := newResolver(time.Now)
-	defer r.close()
+	defer r.Close()
 	done := func(netip.AddrPort, error) {}
 	b.Run("literal", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
-			r.resolve("10.20.30.40:1883", done)
+			r.Resolve("10.20.30.40:1883", done)
 		}
 	})
-	r.lookup = addrs("10.0.0.1")
+	r.Lookup = addrs("10.0.0.1")
 	known := make(chan struct{})
-	r.resolve("node-1.example:1883", func(netip.AddrPort, error) { close(known) })
+	r.Resolve("node-1.example:1883", func(netip.AddrPort, error) { close(known) })
 	<-known
 	b.Run("name", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
-			r.resolve("node-1.example:1883", done)
+			r.Resolve("node-1.example:1883", done)
 		}
 	})
 }

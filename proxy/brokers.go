@@ -1,0 +1,28 @@
+package proxy
+
+import (
+	"time"
+
+	"github.com/turnout-mqtt/turnout/proxy/health"
+)
+
+// What a Gateway reports about brokers.
+type (
+	NodeFailure = health.NodeFailure
+	Pulse       = health.Pulse
+)
+
+// NodeFailures returns the broker nodes that failed for the last device that this gateway sent there, sorted by id.
+func (g *Gateway) NodeFailures() []NodeFailure { return g.health.Failures() }
+
+// Pulses returns what this gateway has seen of the clusters that have a standby.
+func (g *Gateway) Pulses() []Pulse { return g.pulses.Pulses(time.Now()) }
+
+// CheckSourcePorts counts the source ports in use and describes a shortage, "" for none.
+func (g *Gateway) CheckSourcePorts(now time.Time) string {
+	shortage, err := g.brokers.Ports.Check(g.tables.Topology(), now)
+	if err != nil {
+		g.log.Debug("source ports not counted", "err", err)
+	}
+	return shortage
+}

@@ -1,0 +1,51 @@
+package dial
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+// Brokers is what all connections to broker nodes on behalf of devices share. upstream.allow does not limit them.
+type Brokers struct {
+	Names   *Resolver
+	Sources []netip.Addr // local addresses to dial from; none of a family: the kernel chooses
+	Ports   SourcePorts
+	TLS     TLSCache
+}
+
+// NewBrokers allocates. The caller closes Names.
+func NewBrokers(sources []netip.Addr, now func() time.Time) *Brokers {
+	return &Brokers{Names: newResolver(now), Sources: sources}
+}
+
+// AcceptsDevices probes a node in the way that devices reach it. A refusal is fine, since the probe has no password,
+// unless it says that the node cannot serve.
+func (b *Brokers) AcceptsDevices(ctx context.Context, c *fsm.Cluster, n fsm.Node) bool {
+	target := Target{Address: n.Address, ProxyHeader: c.Spec.ProxyProtocol != fsm.ProxyNone}
+	if c.Spec.TLS != nil {
+		var err error
+		if target.TLS, err = b.TLS.Config(c.ID, *c.Spec.TLS, n.Address); err != nil {
+			return false
+		}
+	}
+	connack, _, err := Dialer(b.dialTCP).Probe(ctx, target)
+	return err == nil && !connack.CannotServe()
+}
+
+// dialTCP connects from the first source address of the right family.
+func (b *Brokers) dialTCP(ctx context.Context, network, address string) (net.Conn, error) {
+	to, err := b.Names.resolveBlocking(ctx, address)
+	if err != nil {
+		return nil, err
+	}
+	var dialer net.Dialer
+	if i := slices.IndexFunc(b.Sources, func(from netip.Addr) bool { return from.Is4() == to.Addr().Is4() }); i >= 0 {
+		dialer.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(b.Sources[i], 0))
+	}
+	return dialer.DialContext(ctx, network, to.String())
+}
