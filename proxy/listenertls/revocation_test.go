@@ -86,7 +86,9 @@ func TestRevokedDevices(t *testing.T) {
 		{"DER", string(ca.list(soon, nil, good)), "", "good"},
 		{"two lists in a file, one overdue", pemList(ca.list(past, nil, stolen)) + pemList(other.list(soon, nil, theirs)), "", "stolen theirs"},
 		{"two lists of an editor that writes a byte order mark", "\ufeff" + pemList(ca.list(soon, nil, stolen)) + pemList(other.list(soon, nil, theirs)), "", "stolen theirs"},
-		{"the same serial number of the other authority", pemList(other.list(soon, nil, stolen)), "", ""},
+		{"one list is gone", other.revoke(), "is gone", "stolen theirs"},
+		{"version 1 of an unknown key", pemList(signingLists(t, "devices").listV1()), "no authority", "stolen theirs"},
+		{"the same serial number of the other authority", ca.revoke() + pemList(other.list(soon, nil, stolen)), "", ""},
 	} {
 		write(crl, step.text)
 		if err := d.Reload(); (err == nil) != (step.err == "") || err != nil && (!strings.Contains(err.Error(), step.err) || !strings.Contains(err.Error(), crl)) {

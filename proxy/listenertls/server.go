@@ -81,8 +81,13 @@ func (s *Server) Reload() error {
 		}
 		c.ClientCAs = textfile.Pool(next.authorities)
 	}
-	if next.revoked, err = loadRevocations(s.cfg.ClientCRLFiles, next.authorities); err != nil {
+	if next.revoked, err = loadRevocations(s.cfg, next.authorities); err != nil {
 		return err
+	}
+	if old := s.current.Load(); old != nil {
+		if err := next.revoked.checkNoneMissing(old.revoked.lists, next.authorities); err != nil {
+			return err
+		}
 	}
 	c.VerifyConnection = next.revoked.verifyConnection
 	s.current.Store(next)

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"unicode"
 )
 
@@ -26,11 +27,56 @@ func PEM(text []byte) []byte {
 	return bytes.Join(lines, []byte("\n"))
 }
 
-// Certificates returns the certificates of a PEM file in their order. Like the TLS library, it passes over those that it cannot read. Without any, the
-// error says what the file is instead.
+// Blocks returns the blocks of a PEM file, and none for a file in another form. Text between blocks is ignored. A
+// damaged block is an error, whereas encoding/pem skips it. Errors never show the content of the file.
+func Blocks(raw []byte) (blocks []*pem.Block, err error) {
+	begin, end := []byte("-----BEGIN "), []byte("-----END ")
+	text := bytes.TrimSuffix(PEM(raw), []byte{0}) // saved from a C string
+	if !bytes.Contains(text, begin) {
+		return nil, nil
+	}
+	damaged := func() error { return fmt.Errorf("is damaged or cut short at PEM block %d", len(blocks)+1) }
+	var open []byte // the lines of the current block
+	for line := range bytes.Lines(text) {
+		switch {
+		case bytes.HasPrefix(line, end):
+			block, _ := pem.Decode(append(open, line...))
+			if block == nil || bytes.Count(open, begin) != 1 {
+				return nil, damaged()
+			}
+			blocks, open = append(blocks, block), nil
+		case open != nil, bytes.HasPrefix(line, begin), bytes.HasPrefix(begin, line):
+			open = append(open, line...)
+		case bytes.ContainsAny(line, "\x00\x02"): // zeroed bytes, or an appended file in UTF-16 or DER
+			return nil, damaged()
+		}
+	}
+	isUTF16 := bytes.Contains(raw, []byte("-\x00B\x00E\x00G"))
+	if open != nil || isUTF16 && bytes.Contains(raw, begin) { // decoding has garbled the blocks that are not UTF-16
+		return nil, damaged()
+	}
+	return blocks, nil
+}
+
+// unsupported matches the errors of crypto/x509 about intact certificates that it does not support. They have no types.
+var unsupported = regexp.MustCompile(`unsupported (elliptic curve|string type)|invalid (ECDSA parameters|PrintableString)|` +
+	`negative serial|duplicate extension|incorrectly marked critical|missing NULL parameters`)
+
+// Certificates returns the certificates of a PEM file in their order. A damaged one is an error. An unsupported one is
+// left out, so that a bundle stays usable. Without any, the error says what the file is instead.
 func Certificates(text []byte) (list []*x509.Certificate, err error) {
-	for block, rest := pem.Decode(PEM(text)); block != nil; block, rest = pem.Decode(rest) {
-		if cert, err := x509.ParseCertificate(block.Bytes); err == nil && block.Type == "CERTIFICATE" && len(block.Headers) == 0 {
+	blocks, err := Blocks(text)
+	if err != nil {
+		return nil, err
+	}
+	for i, block := range blocks {
+		if block.Type != "CERTIFICATE" {
+			continue
+		}
+		switch cert, err := x509.ParseCertificate(block.Bytes); {
+		case err != nil && !unsupported.MatchString(err.Error()):
+			return nil, fmt.Errorf("has a damaged certificate in PEM block %d", i+1)
+		case err == nil && len(block.Headers) == 0:
 			list = append(list, cert)
 		}
 	}
@@ -66,8 +112,13 @@ func LoadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 func KeyPair(cert, key []byte) (tls.Certificate, error) {
 	pair, err := tls.X509KeyPair(PEM(cert), PEM(key))
 	switch {
-	case err == nil:
-		return pair, nil
+	case err == nil: // crypto/tls skips damaged blocks, and parses only the first certificate
+		if _, err := Certificates(cert); err != nil {
+			return tls.Certificate{}, fmt.Errorf("the certificate file %w", err)
+		}
+		if _, err := Blocks(key); err != nil {
+			return tls.Certificate{}, fmt.Errorf("the key file %w", err)
+		}
 	case otherForm(cert) != "":
 		return pair, errors.New("the certificate is not in PEM form" + otherForm(cert))
 	case otherForm(key) != "":

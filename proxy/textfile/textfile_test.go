@@ -9,6 +9,7 @@ import (
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"math/big"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -112,6 +113,47 @@ func TestSecretAsSaved(t *testing.T) {
 	for _, random := range []string{"a\x00\x80b", "\xff\xfe\x00\xd8\x01\x00", "\ufeff\x80abc"} {
 		if got := Secret([]byte(random)); string(got) != random {
 			t.Errorf("random bytes %q became %q", random, got)
+		}
+	}
+}
+
+func TestDamagedBlocksAreErrors(t *testing.T) {
+	first, key := makePair(t, "first")
+	second, _ := makePair(t, "second")
+	lines := bytes.SplitAfter(second, []byte("\n"))
+	damaged := [][]byte{replace("MI", "M!")(second), second[1:], utf16(second), make([]byte, len(second))}
+	for i := range len(lines) - 1 {
+		damaged = append(damaged, bytes.Join(slices.Concat(lines[:i], lines[i+1:]), nil))
+	}
+	for n := 1; n < len(second)-1; n++ {
+		damaged = append(damaged, second[:n])
+	}
+	for _, block := range damaged {
+		if _, err := Certificates(slices.Concat(first, block)); err == nil {
+			t.Errorf("authorities may end with %q", block)
+		}
+		if _, err := KeyPair(slices.Concat(first, block), key); err == nil {
+			t.Errorf("a chain may end with %q", block)
+		}
+		if _, err := Certificates(slices.Concat(block, first)); err == nil && string(block) != "-----" {
+			t.Errorf("authorities may begin with %q", block)
+		}
+	}
+	if _, err := KeyPair(first, slices.Concat(key, key[:60])); err == nil {
+		t.Error("a key file may have a damaged block")
+	}
+}
+
+func TestSoundBundlesAreRead(t *testing.T) {
+	cert, key := makePair(t, "first")
+	block, _ := pem.Decode(cert)
+	block.Bytes = replace("\x2a\x86\x48\xce\x3d\x03\x01\x07", "\x2a\x86\x48\xce\x3d\x03\x01\x01")(block.Bytes)
+	for name, rest := range map[string][]byte{
+		"a key": key, "a curve that Go lacks": pem.EncodeToMemory(block), "the end of a C string": {0},
+		"comments": []byte("-----\nold CA\n---\n"), "commented out": append([]byte("#"), replace("\n", "\n#")(cert)...),
+	} {
+		if list, err := Certificates(slices.Concat(cert, rest)); err != nil || len(list) != 1 {
+			t.Errorf("%s: %d certificates, %v", name, len(list), err)
 		}
 	}
 }
