@@ -1,20 +1,17 @@
 package registry
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"net/url"
 	"strings"
 	"time"
 	"unicode"
 
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/node/webhook"
+	"github.com/turnout-mqtt/turnout/node/signedhttp"
 	"github.com/turnout-mqtt/turnout/proxy"
 	"github.com/turnout-mqtt/turnout/proxy/route"
 )
@@ -29,21 +26,20 @@ const (
 )
 
 const (
-	noSecret       = "registry.secret_file is not set on this gateway, so the registry of the policy ask cannot be asked"
-	maxAnswerBytes = 64 << 10
-	maxTextBytes   = 200
+	noSecret     = "registry.secret_file is not set on this gateway, so the registry of the policy ask cannot be asked"
+	maxTextBytes = 200
 )
 
 // Ask implements proxy.Registry.
 func (r *Registry) Ask(q proxy.Question, done func(proxy.Answer)) {
-	if skipped := r.enqueue(q, done); skipped != "" {
+	if skipped := r.enqueueQuestion(q, done); skipped != "" {
 		r.requests.WithLabelValues(resultSkipped).Inc()
 		done(proxy.Answer{Text: skipped})
 	}
 }
 
-// enqueue has a question asked now or later. If it returns a text, the question is not asked, and done is not called.
-func (r *Registry) enqueue(q proxy.Question, done func(proxy.Answer)) (skipped string) {
+// enqueueQuestion has a question asked now or later. If it returns a text, the question is not asked, and done is not called.
+func (r *Registry) enqueueQuestion(q proxy.Question, done func(proxy.Answer)) (skipped string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if old := r.open[q.Key]; q.Key != "" && old != nil && old.Policy.URL == q.Policy.URL { // the device has connected again
@@ -56,7 +52,7 @@ func (r *Registry) enqueue(q proxy.Question, done func(proxy.Answer)) (skipped s
 	switch {
 	case r.ctx.Err() != nil:
 		return "the gateway is stopping"
-	case r.failures >= patience && r.running > 0:
+	case r.failures >= maxFailures && r.running > 0:
 		return "it has not answered lately: " + r.failure
 	case r.running >= r.config.MaxRequests && len(r.queue) >= maxQueued:
 		return "too many devices wait for its answers"
@@ -77,9 +73,9 @@ func (r *Registry) enqueue(q proxy.Question, done func(proxy.Answer)) (skipped s
 // askAll asks about a device and then about those in the queue. It ends when the queue is empty; each question has a deadline.
 func (r *Registry) askAll(q *question) {
 	for q != nil {
-		answer, err := r.ask(q)
+		answer, err := r.askAndCount(q)
 		r.mu.Lock()
-		r.note(time.Now(), err)
+		r.recordOutcome(time.Now(), err)
 		if q.Key != "" {
 			if answer.Cluster != "" || answer.Refusal != route.Routed {
 				r.known.add(time.Now(), &q.Policy, q.Key, answer)
@@ -89,7 +85,7 @@ func (r *Registry) askAll(q *question) {
 			}
 		}
 		done := q.done
-		q = r.next(time.Now())
+		q = r.popQuestion(time.Now())
 		r.mu.Unlock()
 		for _, f := range done {
 			f(answer)
@@ -97,8 +93,8 @@ func (r *Registry) askAll(q *question) {
 	}
 }
 
-// next takes the next question out of the queue, nil if there is none. The devices of those that are too old have gone on. The caller holds mu.
-func (r *Registry) next(now time.Time) *question {
+// popQuestion takes the next question out of the queue, nil if there is none. The devices of those that are too old have gone on. The caller holds mu.
+func (r *Registry) popQuestion(now time.Time) *question {
 	for len(r.queue) > 0 {
 		q := r.queue[0]
 		r.queue[0], r.queue = nil, r.queue[1:]
@@ -116,8 +112,8 @@ func (r *Registry) next(now time.Time) *question {
 	return nil
 }
 
-// note keeps whether the registry works. An answer that cannot be used says that it is there, so other devices go on asking. The caller holds mu.
-func (r *Registry) note(now time.Time, err error) {
+// recordOutcome keeps whether the registry works. An answer that cannot be used says that it is there, so other devices go on asking. The caller holds mu.
+func (r *Registry) recordOutcome(now time.Time, err error) {
 	if err == nil {
 		r.failures, r.failure = 0, ""
 		return
@@ -131,11 +127,11 @@ func (r *Registry) note(now time.Time, err error) {
 	}
 }
 
-// ask sends one request.
-func (r *Registry) ask(q *question) (answer proxy.Answer, err error) {
+// askAndCount sends one request.
+func (r *Registry) askAndCount(q *question) (answer proxy.Answer, err error) {
 	ctx, cancel := context.WithDeadline(r.ctx, q.Deadline)
 	defer cancel()
-	answer, err = r.post(ctx, &q.Question)
+	answer, err = r.postQuestion(ctx, &q.Question)
 	result := resultCluster
 	switch {
 	case err != nil:
@@ -169,9 +165,8 @@ type reply struct {
 	Text    string `json:"text"`
 }
 
-func (r *Registry) post(ctx context.Context, q *proxy.Question) (proxy.Answer, error) {
-	k := r.keys.Load()
-	if len(k.secret) == 0 {
+func (r *Registry) postQuestion(ctx context.Context, q *proxy.Question) (proxy.Answer, error) {
+	if r.config.SecretFile == "" {
 		return proxy.Answer{}, errors.New(noSecret)
 	}
 	body, err := json.Marshal(request{
@@ -181,43 +176,25 @@ func (r *Registry) post(ctx context.Context, q *proxy.Question) (proxy.Answer, e
 	if err != nil {
 		return proxy.Answer{}, errors.New("the request cannot be made")
 	}
-	h, err := http.NewRequestWithContext(ctx, http.MethodPost, q.Policy.URL, bytes.NewReader(body))
-	if err != nil {
-		return proxy.Answer{}, errors.New("the request cannot be made")
-	}
-	h.Header.Set("Content-Type", "application/json")
-	h.Header.Set("Accept", "application/json")
-	h.Header.Set("User-Agent", "turnout")
-	webhook.Sign(h.Header, k.secret, fmt.Sprintf("%s-%d", r.epoch, r.number.Add(1)), time.Now(), body)
-	resp, err := k.http.Do(h)
-	if err != nil {
-		if ctx.Err() != nil {
-			return proxy.Answer{}, errors.New("it did not answer in time")
-		}
-		var u *url.Error
-		if errors.As(err, &u) {
-			err = u.Err
-		}
-		return proxy.Answer{}, err
-	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes+1))
+	resp, err := r.sender.Post(ctx, q.Policy.URL, fmt.Sprintf("%s-%d", r.epoch, r.number.Add(1)), body)
 	switch {
+	case err != nil && ctx.Err() != nil:
+		return proxy.Answer{}, errors.New("it did not answer in time")
 	case err != nil:
-		return proxy.Answer{}, errors.New("its answer did not arrive completely in time")
-	case resp.StatusCode != http.StatusOK:
-		return proxy.Answer{}, fmt.Errorf("it answered with status %d instead of 200", resp.StatusCode)
-	case len(text) > maxAnswerBytes:
-		return proxy.Answer{}, fmt.Errorf("its answer has more than %d bytes", maxAnswerBytes)
+		return proxy.Answer{}, err
+	case resp.Status != http.StatusOK:
+		return proxy.Answer{}, fmt.Errorf("it answered with status %d instead of 200", resp.Status)
+	case len(resp.Body) > signedhttp.MaxResponseBytes:
+		return proxy.Answer{}, fmt.Errorf("its answer has more than %d bytes", signedhttp.MaxResponseBytes)
 	}
-	return r.read(text)
+	return r.parseAnswer(resp.Body)
 }
 
 // errUnusable is in the chain of errors about what an answer says.
 var errUnusable = errors.New("its answer cannot be used")
 
-// read reads an answer, which must say exactly one thing.
-func (r *Registry) read(text []byte) (proxy.Answer, error) {
+// parseAnswer reads an answer, which must say exactly one thing.
+func (r *Registry) parseAnswer(text []byte) (proxy.Answer, error) {
 	var a reply
 	if json.Unmarshal(text, &a) != nil {
 		return proxy.Answer{}, fmt.Errorf("%w: it is not a JSON object with cluster, refuse or later", errUnusable)
@@ -232,17 +209,17 @@ func (r *Registry) read(text []byte) (proxy.Answer, error) {
 	case said != 1:
 		return proxy.Answer{}, fmt.Errorf("%w: it must have exactly one of cluster, refuse and later", errUnusable)
 	case a.Refuse:
-		return proxy.Answer{Refusal: route.RegistryRefused, Text: plain(a.Text)}, nil
+		return proxy.Answer{Refusal: route.RegistryRefused, Text: shortenToLine(a.Text)}, nil
 	case a.Later:
-		return proxy.Answer{Refusal: route.RegistryLater, Text: plain(a.Text)}, nil
+		return proxy.Answer{Refusal: route.RegistryLater, Text: shortenToLine(a.Text)}, nil
 	case r.tables.Topology().Cluster(fsm.ClusterName(a.Cluster)) == nil:
-		return proxy.Answer{}, fmt.Errorf("%w: there is no cluster %q", errUnusable, plain(a.Cluster))
+		return proxy.Answer{}, fmt.Errorf("%w: there is no cluster %q", errUnusable, shortenToLine(a.Cluster))
 	}
 	return proxy.Answer{Cluster: fsm.ClusterName(a.Cluster)}, nil
 }
 
-// plain makes one short line of a text.
-func plain(s string) string {
+// shortenToLine makes one short line of a text.
+func shortenToLine(s string) string {
 	s = strings.Map(func(c rune) rune {
 		if unicode.IsControl(c) {
 			return ' '

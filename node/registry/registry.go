@@ -22,7 +22,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/node/webhook"
+	"github.com/turnout-mqtt/turnout/node/signedhttp"
 	"github.com/turnout-mqtt/turnout/proxy"
 )
 
@@ -48,9 +48,13 @@ func (c *Config) Validate() error {
 }
 
 // CheckFiles reads the files that the configuration names, as New does.
-func CheckFiles(c Config) error {
-	_, err := readKeys(c, nil)
-	return err
+func CheckFiles(c Config) error { return newSender(Options{Config: c}).Reload() }
+
+func newSender(o Options) *signedhttp.Sender {
+	return &signedhttp.Sender{
+		Section: "registry", SecretFile: o.Config.SecretFile, CAFile: o.Config.CAFile, MaxConns: o.Config.MaxRequests,
+		Header: http.Header{"Content-Type": {"application/json"}, "Accept": {"application/json"}}, Dial: o.Dial,
+	}
 }
 
 // Options are what a Registry is made of.
@@ -66,7 +70,7 @@ type Options struct {
 // Limits of what a Registry keeps and how long it waits.
 const (
 	maxQueued   = 10_000 // devices that wait for their turn
-	patience    = 5      // questions without an answer in a row, after which the others do not wait
+	maxFailures = 5      // questions without an answer in a row, after which the others do not wait
 	alarmAfter  = 5 * time.Second
 	alarmPause  = 5 * time.Second
 	alarmMemory = 10 * time.Minute // after the last question without an answer
@@ -77,14 +81,12 @@ type Registry struct {
 	config   Config
 	tables   *fsm.Tables
 	name     string
-	dial     func(ctx context.Context, network, address string) (net.Conn, error)
+	sender   *signedhttp.Sender
 	alarm    func(string)
 	requests *prometheus.CounterVec
 	epoch    string // makes ids unique over restarts
 	number   atomic.Uint64
-	reading  sync.Mutex           // one reading of the files at a time, so that the last one counts
-	keys     atomic.Pointer[keys] // without a secret if there is no file
-	ctx      context.Context      // of all questions; ends with Close
+	ctx      context.Context // of all questions; ends with Close
 	cancel   context.CancelFunc
 	asking   sync.WaitGroup
 
@@ -106,16 +108,10 @@ type question struct {
 	until          time.Time // when the last of the connections goes on without an answer
 }
 
-// keys are what the files hold.
-type keys struct {
-	secret []byte
-	http   *http.Client
-}
-
 // New reads the files that the configuration names.
 func New(o Options) (*Registry, error) {
 	r := &Registry{
-		config: o.Config, tables: o.Tables, name: o.Name, dial: o.Dial, alarm: o.Alarm, open: map[fsm.DeviceKey]*question{},
+		config: o.Config, tables: o.Tables, name: o.Name, sender: newSender(o), alarm: o.Alarm, open: map[fsm.DeviceKey]*question{},
 		epoch: strconv.FormatInt(time.Now().UnixMicro(), 36),
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: "turnout", Name: "registry_requests_total", Help: "Questions for the registry of the policy ask, by result.",
@@ -140,54 +136,15 @@ func (r *Registry) Close() {
 	r.queue = nil
 	r.mu.Unlock()
 	r.asking.Wait()
-	r.keys.Load().http.CloseIdleConnections()
+	r.sender.CloseIdleConnections()
 }
 
 // Reload reads the files again.
-func (r *Registry) Reload() error {
-	r.reading.Lock()
-	defer r.reading.Unlock()
-	k, err := readKeys(r.config, r.dial)
-	if err != nil {
-		return err
-	}
-	if old := r.keys.Swap(k); old != nil {
-		old.http.CloseIdleConnections()
-	}
-	return nil
-}
-
-func readKeys(c Config, dial func(ctx context.Context, network, address string) (net.Conn, error)) (*keys, error) {
-	k := &keys{}
-	var secretErr error
-	if c.SecretFile != "" {
-		k.secret, secretErr = webhook.ReadSecret("registry.secret_file", c.SecretFile)
-	}
-	ca, err := webhook.ReadCA("registry.ca_file", c.CAFile)
-	if err := errors.Join(secretErr, err); err != nil {
-		return nil, err
-	}
-	k.http = &http.Client{
-		Transport: &http.Transport{
-			TLSClientConfig: ca, DialContext: dial, IdleConnTimeout: time.Minute, MaxIdleConnsPerHost: c.MaxRequests, MaxConnsPerHost: c.MaxRequests,
-			MaxResponseHeaderBytes: 16 << 10, DisableCompression: true,
-		},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
-	return k, nil
-}
+func (r *Registry) Reload() error { return r.sender.Reload() }
 
 // Files is a filewatch.Source.
 func (r *Registry) Files(each func(what string, reload func() error, paths ...string)) {
-	var paths []string
-	for _, path := range []string{r.config.SecretFile, r.config.CAFile} {
-		if path != "" {
-			paths = append(paths, path)
-		}
-	}
-	if len(paths) > 0 {
-		each("the files of the registry", r.Reload, paths...)
-	}
+	r.sender.Files(each)
 }
 
 // Run keeps the alarm until ctx ends.
@@ -195,7 +152,7 @@ func (r *Registry) Run(ctx context.Context) {
 	tick := time.NewTicker(alarmPause)
 	defer tick.Stop()
 	for {
-		r.alarm(r.trouble(time.Now()))
+		r.alarm(r.alarmText(time.Now()))
 		select {
 		case <-ctx.Done():
 			return
@@ -204,13 +161,13 @@ func (r *Registry) Run(ctx context.Context) {
 	}
 }
 
-// trouble says why devices get the fallback instead of an answer.
-func (r *Registry) trouble(now time.Time) string {
+// alarmText says why devices get the fallback instead of an answer.
+func (r *Registry) alarmText(now time.Time) string {
 	policy := r.tables.Topology().Settings.Unknown
 	if policy.Kind != fsm.PolicyAsk {
 		return ""
 	}
-	if len(r.keys.Load().secret) == 0 {
+	if r.config.SecretFile == "" {
 		return noSecret
 	}
 	r.mu.Lock()

@@ -227,12 +227,12 @@ func TestNobodyWaitsForASilentRegistry(t *testing.T) {
 		}
 		return http.StatusOK, `{"cluster": "east"}`
 	})
-	for i := range patience {
+	for i := range maxFailures {
 		if a := w.ask(fmt.Sprint(i)); !strings.Contains(a.Text, "502") {
 			t.Fatalf("answer %+v", a)
 		}
 	}
-	if text := w.trouble(time.Now().Add(alarmAfter)); !strings.Contains(text, "502") {
+	if text := w.alarmText(time.Now().Add(alarmAfter)); !strings.Contains(text, "502") {
 		t.Errorf("the alarm says %q", text)
 	}
 	probe := w.start(w.question("probe"))
@@ -247,7 +247,7 @@ func TestNobodyWaitsForASilentRegistry(t *testing.T) {
 	if a := w.ask("next"); a.Cluster != "east" {
 		t.Errorf("answer %+v", a)
 	}
-	if text := w.trouble(time.Now().Add(alarmAfter)); text != "" {
+	if text := w.alarmText(time.Now().Add(alarmAfter)); text != "" {
 		t.Errorf("the alarm still says %q", text)
 	}
 }
@@ -257,11 +257,11 @@ func TestWithoutSecret(t *testing.T) {
 	if a := w.ask("a"); a.Text != noSecret || w.asked.Load() != 0 {
 		t.Errorf("answer %+v", a)
 	}
-	if text := w.trouble(time.Now()); text != noSecret {
+	if text := w.alarmText(time.Now()); text != noSecret {
 		t.Errorf("the alarm says %q", text)
 	}
 	w.tables.Write(&fsm.PutSettings{Unknown: &fsm.Policy{Kind: fsm.PolicyRefuse}})
-	if text := w.trouble(time.Now()); text != "" {
+	if text := w.alarmText(time.Now()); text != "" {
 		t.Errorf("under another policy the alarm says %q", text)
 	}
 	if _, err := New(Options{Config: Config{SecretFile: "/missing", MaxRequests: 1}, Tables: w.tables.Tables}); err == nil || !strings.Contains(err.Error(), "registry.secret_file") {

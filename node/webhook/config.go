@@ -50,11 +50,4 @@ func (c *Config) Validate() error {
 }
 
 // CheckFiles reads the files that the configuration names, as New does.
-func CheckFiles(c Config) error {
-	if c.URL == "" {
-		return nil
-	}
-	_, err := ReadSecret("webhook.secret_file", c.SecretFile)
-	_, caErr := ReadCA("webhook.ca_file", c.CAFile)
-	return errors.Join(err, caErr)
-}
+func CheckFiles(c Config) error { return newSender(c).Reload() }

@@ -1,59 +1,39 @@
 package webhook
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net"
 	"net/http"
-	"net/url"
 	"slices"
 	"time"
+
+	"github.com/turnout-mqtt/turnout/node/signedhttp"
 )
 
 const (
 	requestTimeout = 15 * time.Second
-	maxAnswerBytes = 64 << 10
 	firstPause     = 500 * time.Millisecond // before the first repetition; it doubles up to lastPause
 	lastPause      = 15 * time.Second
 	goodbye        = 2 * time.Second // for events that are left when the gateway stops
 )
 
-// keys are what the files hold.
-type keys struct {
-	secret []byte
-	http   *http.Client
-}
-
-func (w *Webhook) reload() error {
-	w.reading.Lock()
-	defer w.reading.Unlock()
-	secret, err := ReadSecret("webhook.secret_file", w.config.SecretFile)
-	ca, caErr := ReadCA("webhook.ca_file", w.config.CAFile)
-	if err := errors.Join(err, caErr); err != nil {
-		return err
+// newSender returns the sender for a configuration. Without a URL it has no files to read.
+func newSender(c Config) *signedhttp.Sender {
+	if c.URL == "" {
+		return &signedhttp.Sender{}
 	}
-	old := w.keys.Swap(&keys{secret: secret, http: &http.Client{
-		Transport: &http.Transport{
-			Proxy: http.ProxyFromEnvironment, TLSClientConfig: ca, DialContext: (&net.Dialer{Timeout: 5 * time.Second}).DialContext,
-			TLSHandshakeTimeout: 5 * time.Second, IdleConnTimeout: time.Minute, MaxConnsPerHost: 2, MaxResponseHeaderBytes: 16 << 10,
-			DisableCompression: true,
-		},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // the events are for this receiver alone
-		Timeout:       requestTimeout,
-	}})
-	if old != nil {
-		old.http.CloseIdleConnections()
+	return &signedhttp.Sender{
+		Section: "webhook", SecretFile: c.SecretFile, CAFile: c.CAFile, MaxConns: 2,
+		Header: http.Header{"Content-Type": {"application/cloudevents-batch+json; charset=UTF-8"}},
+		Dial:   (&net.Dialer{Timeout: 5 * time.Second}).DialContext, Proxy: http.ProxyFromEnvironment,
 	}
-	return nil
 }
 
 // send sends batches, one at a time and so in order.
 func (w *Webhook) send(ctx context.Context) {
-	defer func() { w.keys.Load().http.CloseIdleConnections() }()
+	defer w.sender.CloseIdleConnections()
 	tick := time.NewTicker(w.config.BatchInterval)
 	defer tick.Stop()
 	for ctx.Err() == nil {
@@ -112,7 +92,7 @@ func (w *Webhook) deliver(ctx context.Context, batch []event) bool {
 	id := fmt.Sprintf("%s-%d", w.epoch, batch[0].number)
 	for pause := firstPause; err == nil; pause = min(2*pause, lastPause) {
 		var status int
-		status, err = w.post(ctx, id, body)
+		status, err = w.postBatch(ctx, id, body)
 		switch {
 		case status/100 == 2:
 			w.result("")
@@ -162,25 +142,10 @@ func (w *Webhook) result(failure string) {
 	w.failure = failure
 }
 
-// post sends one request.
-func (w *Webhook) post(ctx context.Context, id string, body []byte) (status int, _ error) {
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, w.config.URL, bytes.NewReader(body))
-	if err != nil {
-		return 0, errors.New("the request cannot be made")
-	}
-	k := w.keys.Load()
-	r.Header.Set("Content-Type", "application/cloudevents-batch+json; charset=UTF-8")
-	r.Header.Set("User-Agent", "turnout")
-	Sign(r.Header, k.secret, id, time.Now(), body)
-	resp, err := k.http.Do(r)
-	if err != nil {
-		var u *url.Error
-		if errors.As(err, &u) { // its text has the URL, which may contain a secret
-			err = u.Err
-		}
-		return 0, err
-	}
-	defer resp.Body.Close()
-	_, _ = io.CopyN(io.Discard, resp.Body, maxAnswerBytes) // so that the connection can be used again
-	return resp.StatusCode, nil
+// postBatch sends one request.
+func (w *Webhook) postBatch(ctx context.Context, id string, body []byte) (status int, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	resp, err := w.sender.Post(ctx, w.config.URL, id, body)
+	return resp.Status, err
 }

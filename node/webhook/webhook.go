@@ -12,11 +12,11 @@ import (
 	"net/url"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/turnout-mqtt/turnout/node/signedhttp"
 	"github.com/turnout-mqtt/turnout/proxy"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 )
@@ -53,9 +53,8 @@ type Webhook struct {
 	fleet   Fleet
 	log     *slog.Logger
 	metrics *metrics
-	epoch   string     // makes ids unique over restarts
-	reading sync.Mutex // one reading of the files at a time, so that the last one counts
-	keys    atomic.Pointer[keys]
+	epoch   string // makes ids unique over restarts
+	sender  *signedhttp.Sender
 	more    chan struct{} // a whole batch waits
 
 	mu       sync.Mutex // guards what follows
@@ -75,20 +74,17 @@ type Webhook struct {
 func New(o Options) (*Webhook, error) {
 	w := &Webhook{
 		config: o.Config, name: o.Name, gateway: o.Gateway, alarm: o.Alarm, pass: o.Pass, bye: o.SayFarewell, fleet: o.Fleet, log: o.Logger, metrics: newMetrics(), more: make(chan struct{}, 1),
-		epoch: strconv.FormatInt(time.Now().UnixMicro(), 36),
+		epoch: strconv.FormatInt(time.Now().UnixMicro(), 36), sender: newSender(o.Config),
 	}
 	if err := w.metrics.register(o.Registerer, w); err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
-	}
-	if !w.On() {
-		return w, nil
 	}
 	u, err := url.Parse(w.config.URL)
 	if err != nil {
 		return nil, fmt.Errorf("webhook.url: %w", err)
 	}
 	w.host = u.Host
-	return w, w.reload()
+	return w, w.Reload()
 }
 
 // On reports whether there is a receiver.
@@ -99,23 +95,11 @@ func (w *Webhook) Connect(s Sessions) { w.presence = newPresence(w.config.Offlin
 
 // Files is a filewatch.Source.
 func (w *Webhook) Files(each func(what string, reload func() error, paths ...string)) {
-	if !w.On() {
-		return
-	}
-	paths := []string{w.config.SecretFile}
-	if w.config.CAFile != "" {
-		paths = append(paths, w.config.CAFile)
-	}
-	each("webhook files", w.reload, paths...)
+	w.sender.Files(each)
 }
 
 // Reload reads the files again. After an error, the old ones stay in use.
-func (w *Webhook) Reload() error {
-	if !w.On() {
-		return nil
-	}
-	return w.reload()
-}
+func (w *Webhook) Reload() error { return w.sender.Reload() }
 
 // NoteConnections takes in what happened to devices here. It never waits. lost more entries could not be handed over; they count as dropped events.
 func (w *Webhook) NoteConnections(batch []connlog.Entry, lost int) {

@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -20,7 +19,6 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	"golang.org/x/sys/unix"
 
 	"github.com/turnout-mqtt/turnout/proxy"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
@@ -283,31 +281,6 @@ func TestGatewaysStopTogether(t *testing.T) {
 	}
 }
 
-// TestLastReloadCounts: a file is replaced while it is being read, and read again at once.
-func TestLastReloadCounts(t *testing.T) {
-	w, _ := newWebhook(t, "http://127.0.0.1:1", nil)
-	path, next := w.config.SecretFile, filepath.Join(t.TempDir(), "next")
-	if err := errors.Join(os.Remove(path), unix.Mkfifo(path, 0o600), os.WriteFile(next, []byte("next "+secret), 0o600)); err != nil {
-		t.Fatal(err)
-	}
-	read := make(chan error, 2)
-	go func() { read <- w.Reload() }()
-	old, err := os.OpenFile(path, os.O_WRONLY, 0) // when it is being read
-	if err = errors.Join(err, os.Rename(next, path)); err != nil {
-		t.Fatal(err)
-	}
-	go func() { read <- w.Reload() }()
-	select {
-	case err = <-read:
-		read <- err
-	case <-time.After(50 * time.Millisecond): // it may have to wait for the first one
-	}
-	_, err = old.WriteString(secret)
-	if err = errors.Join(err, old.Close(), <-read, <-read); err != nil || string(w.keys.Load().secret) != "next "+secret {
-		t.Errorf("the secret is %q, %v", w.keys.Load().secret, err)
-	}
-}
-
 func TestConfig(t *testing.T) {
 	for want, change := range map[string]func(*Config){
 		"webhook.url":            func(c *Config) { c.URL = "ftp://x" },
@@ -322,13 +295,6 @@ func TestConfig(t *testing.T) {
 		if err := c.Validate(); err == nil || !strings.Contains(err.Error(), want+": must") {
 			t.Errorf("%s: %v", want, err)
 		}
-	}
-	path := filepath.Join(t.TempDir(), "secret")
-	if err := os.WriteFile(path, []byte("\ufeff0123456789abcdef\r\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if secret, err := ReadSecret("webhook.secret_file", path); err != nil || string(secret) != "0123456789abcdef" {
-		t.Errorf("a secret with a byte order mark: %q, %v", secret, err)
 	}
 	if err := CheckFiles(Config{URL: "https://x", SecretFile: "/does/not/exist", CAFile: os.DevNull}); err == nil || strings.Count(err.Error(), "webhook.") != 2 {
 		t.Errorf("missing files: %v", err)

@@ -1,0 +1,100 @@
+package signedhttp
+
+import (
+	"bytes"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/proxy/textfile"
+)
+
+const (
+	minSecretBytes = 16
+	maxFileBytes   = 1 << 20
+)
+
+// loadedFiles is the result of one reload.
+type loadedFiles struct {
+	secret    []byte
+	transport *http.Transport
+}
+
+// Reload reads the files. After an error, the old ones stay in use.
+func (s *Sender) Reload() error {
+	s.reloading.Lock()
+	defer s.reloading.Unlock()
+	secret, err := readSecret(s.Section+".secret_file", s.SecretFile)
+	ca, caErr := readCA(s.Section+".ca_file", s.CAFile)
+	if err := errors.Join(err, caErr); err != nil {
+		return err
+	}
+	old := s.current.Swap(&loadedFiles{secret, &http.Transport{
+		Proxy: s.Proxy, DialContext: s.Dial, TLSClientConfig: ca, TLSHandshakeTimeout: 5 * time.Second,
+		IdleConnTimeout: time.Minute, MaxIdleConnsPerHost: s.MaxConns, MaxConnsPerHost: s.MaxConns,
+		MaxResponseHeaderBytes: 16 << 10, DisableCompression: true,
+	}})
+	if old != nil {
+		old.transport.CloseIdleConnections()
+	}
+	return nil
+}
+
+// Files is a filewatch.Source.
+func (s *Sender) Files(each func(what string, reload func() error, paths ...string)) {
+	if paths := slices.DeleteFunc([]string{s.SecretFile, s.CAFile}, func(p string) bool { return p == "" }); len(paths) > 0 {
+		each(s.Section+" files", s.Reload, paths...)
+	}
+}
+
+// readSecret reads the key of signatures. The error names the configuration key that has the path.
+func readSecret(key, path string) ([]byte, error) {
+	if path == "" {
+		return nil, nil
+	}
+	b, err := readFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", key, err)
+	}
+	if b = bytes.TrimSpace(textfile.Secret(b)); len(b) < minSecretBytes || bytes.ContainsAny(b, "\r\n") {
+		return nil, fmt.Errorf("%s: %s must hold one line of at least %d bytes", key, path, minSecretBytes)
+	}
+	return b, nil
+}
+
+// readCA returns a configuration that trusts the authorities in a file, or those of the system without a path. The
+// error names the configuration key.
+func readCA(key, path string) (*tls.Config, error) {
+	t := &tls.Config{MinVersion: tls.VersionTLS12}
+	if path == "" {
+		return t, nil
+	}
+	b, err := readFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", key, err)
+	}
+	authorities, err := textfile.Certificates(b)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %s %w", key, path, err)
+	}
+	t.RootCAs = textfile.Pool(authorities)
+	return t, nil
+}
+
+func readFile(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	b, err := io.ReadAll(io.LimitReader(f, maxFileBytes+1))
+	if err == nil && len(b) > maxFileBytes {
+		err = fmt.Errorf("%s has more than %d bytes", path, maxFileBytes)
+	}
+	return b, err
+}
