@@ -18,6 +18,8 @@ type Report struct {
 	Rejected int // rows with one
 	Problems []client.ListProblem
 	More     int // problems that are not listed
+	// Warnings are about rows that could be read in two ways. There is one of each kind, for the first such row.
+	Warnings []client.ListProblem
 }
 
 func (r *Report) add(p ...client.ListProblem) {
@@ -26,15 +28,16 @@ func (r *Report) add(p ...client.ListProblem) {
 	r.More += len(p) - room
 }
 
-// Check reads the whole list and says what is wrong with it. Columns that a device list does not have are problems. So are keys that come more than
-// once, but not in NDJSON, where programs may add later changes below earlier ones.
+// Check reads the whole list and says what is wrong with it. Columns that a device list does not have are problems. So are rows that contradict
+// an earlier row of their key, but not in NDJSON, where programs may add later changes below earlier ones.
 func (l *List) Check() (*Report, error) {
 	report := &Report{}
 	report.add(l.unknownColumns()...)
 	var keys Repeats
 	var rounded rounding
 	changed := lookalikes()
-	for row, err := range l.Rows() {
+	warned := map[string]int{} // rows by message
+	for row, err := range l.allRows() {
 		if err != nil {
 			return nil, err
 		}
@@ -43,13 +46,26 @@ func (l *List) Check() (*Report, error) {
 			report.add(row.Problems...)
 			continue
 		}
+		for _, w := range row.warnings {
+			if warned[w.Message]++; warned[w.Message] == 1 {
+				report.Warnings = append(report.Warnings, w)
+			}
+		}
+		if row.skipped {
+			continue
+		}
 		report.Devices++
 		keys.Add(row.Device.Key)
 		if l.Form.Format == CSV && !row.keptKey {
 			rounded.add(row.Device.Key, row.Line)
 			for i := range changed {
-				changed[i].add(row.Device.Key, row.Line)
+				changed[i].add(Ordinary(row.Device.Key), row.Line)
 			}
+		}
+	}
+	for i, w := range report.Warnings {
+		if rows := warned[w.Message]; rows > 1 {
+			report.Warnings[i].Message += fmt.Sprintf(" (%d such rows)", rows)
 		}
 	}
 	if err := cmp.Or(rounded.err(), changed[0].err(), changed[1].err()); err != nil {
@@ -82,7 +98,7 @@ func (l *List) unknownColumns() (out []client.ListProblem) {
 	return out
 }
 
-// duplicates reads the list again and reports each row whose key came before.
+// duplicates reads the list again and reports each row that contradicts an earlier one.
 func (l *List) duplicates(report *Report) error {
 	earlier := l.newEarlier()
 	for row, err := range l.Rows() {
@@ -92,10 +108,10 @@ func (l *List) duplicates(report *Report) error {
 		if len(row.Problems) > 0 {
 			continue
 		}
-		if at := earlier.line(row); at > 0 {
+		if at := earlier.findConflict(row); at > 0 {
 			report.Devices--
 			report.Rejected++
-			report.add(client.ListProblem{Line: row.Line, Column: "key", Value: short(row.Device.Key), Message: fmt.Sprintf("the key is in line %d already", at)})
+			report.add(client.ListProblem{Line: row.Line, Column: "key", Value: short(row.Device.Key), Message: fmt.Sprintf("the key is in line %d already, with other values", at)})
 		}
 	}
 	return nil
@@ -104,19 +120,38 @@ func (l *List) duplicates(report *Report) error {
 // earlier tells for each row of a pass whether its key came before. Hashes of different keys may be the same, so the keys decide.
 type earlier struct {
 	hashes map[uint64]bool
-	first  map[string]int
+	first  map[string]*mergedRows
 }
 
-func (l *List) newEarlier() earlier { return earlier{l.repeated, map[string]int{}} }
+// mergedRows is what the rows of one key have said so far.
+type mergedRows struct {
+	line   int // of the first one
+	device client.DeviceLine
+}
 
-// line returns the line in which the key came first, 0 if that is this row.
-func (e earlier) line(row Row) int {
-	if len(e.hashes) == 0 || !e.hashes[hashOf(row.Device.Key)] {
+func (l *List) newEarlier() earlier { return earlier{l.repeated, map[string]*mergedRows{}} }
+
+// findConflict returns the line in which the key came first if the row contradicts earlier ones, otherwise 0.
+func (e earlier) findConflict(row Row) int {
+	d := row.Device
+	if len(e.hashes) == 0 || !e.hashes[hashOf(d.Key)] {
 		return 0
 	}
-	at, ok := e.first[row.Device.Key]
-	if !ok {
-		e.first[row.Device.Key] = row.Line
+	before := e.first[d.Key]
+	if before == nil {
+		e.first[d.Key] = &mergedRows{row.Line, d}
+		return 0
 	}
-	return at
+	if !mergeValue(&d.Cluster, before.device.Cluster) || !mergeValue(&d.Pin, before.device.Pin) ||
+		!mergeValue(&d.PinStrict, before.device.PinStrict) || !mergeValue(&d.Blocked, before.device.Blocked) {
+		return before.line
+	}
+	before.device = d
+	return 0
+}
+
+// mergeValue fills a missing value with the earlier one, and reports whether the two agree.
+func mergeValue[T comparable](value **T, before *T) bool {
+	*value = cmp.Or(*value, before)
+	return before == nil || **value == *before
 }

@@ -70,6 +70,9 @@ type header struct {
 	original  []string
 }
 
+// keyColumn returns the index of the column with the device keys.
+func (h header) keyColumn() int { return slices.Index(h.names, "key") }
+
 // findHeader reads up to the row that has a column named key. given is the separator if the caller knows it, else 0.
 func findHeader(in *bufio.Reader, given rune) (header, error) {
 	var first string

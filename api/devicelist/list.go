@@ -25,6 +25,8 @@ type Options struct {
 	KeysOnly  bool   // a list without a header is taken as one key per line
 	// Clusters are the names of all broker clusters. A row with another one is a problem. Without Clusters, each name is taken.
 	Clusters []string
+	// HasRecord reports whether a device is known. With KeysOnly it helps to tell a heading from a key. It may be nil.
+	HasRecord func(key string) bool
 }
 
 // List is a list of devices whose form is known. It reads its input anew for each pass.
@@ -48,7 +50,9 @@ type Row struct {
 	Device   client.DeviceLine
 	Problems []client.ListProblem
 
-	keptKey bool // a formula kept the key as text, so no spreadsheet changed it
+	keptKey  bool // a formula kept the key as text, so no spreadsheet changed it
+	warnings []client.ListProblem
+	skipped  bool // the row is no device; it only carries warnings
 }
 
 // Open reads the input once and finds its form. Errors say what to change in the file, or which option to give.
@@ -82,12 +86,17 @@ func Open(in io.ReadSeeker, o Options) (*List, error) {
 		if !o.KeysOnly || !errors.As(err, &first) || strings.ContainsAny(string(first), string(separators)) {
 			return nil, err
 		}
-		if isHeading(string(first)) {
-			return nil, fmt.Errorf("the list begins with %s, which looks like a heading; name the column key, or put a line with the word key above it", quote(string(first)))
-		}
 		l.header = header{separator: ',', names: []string{"key"}, original: []string{""}}
 	}
 	l.Form = Form{Format: CSV, Encoding: l.encoding.name, Separator: l.header.separator, Header: l.header.line}
+	if l.header.line == 0 {
+		err = l.checkFirstKey(o.HasRecord)
+	} else {
+		err = l.checkKeyColumn()
+	}
+	if err != nil {
+		return nil, err
+	}
 	return l, nil
 }
 
@@ -137,6 +146,17 @@ func remark(line []byte) bool {
 
 // Rows yields every row that is not empty. An error ends the pass.
 func (l *List) Rows() iter.Seq2[Row, error] {
+	return func(yield func(Row, error) bool) {
+		for row, err := range l.allRows() {
+			if !row.skipped && !yield(row, err) {
+				return
+			}
+		}
+	}
+}
+
+// allRows also yields the rows that are skipped.
+func (l *List) allRows() iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
 		in, err := l.text()
 		if err != nil {
@@ -205,6 +225,10 @@ func (r *Row) problem(column, value, message string) {
 	r.Problems = append(r.Problems, client.ListProblem{Line: r.Line, Column: column, Value: short(value), Message: message})
 }
 
+func (r *Row) warn(value, message string) {
+	r.warnings = append(r.warnings, client.ListProblem{Line: r.Line, Column: "key", Value: short(value), Message: message})
+}
+
 // records yields the rows of CSV below the header.
 func (l *List) records(text *bufio.Reader, yield func(Row, error) bool) {
 	for range l.header.line {
@@ -212,9 +236,9 @@ func (l *List) records(text *bufio.Reader, yield func(Row, error) bool) {
 			return // the header is the last line
 		}
 	}
-	limited := &budget{from: &formulas{from: text, separator: byte(min(l.header.separator, 0xff))}}
+	limited := &budget{from: &formulas{from: text, separator: []byte(string(l.header.separator))}}
 	in := csv.NewReader(limited)
-	in.Comma, in.TrimLeadingSpace, in.FieldsPerRecord, in.ReuseRecord = l.header.separator, l.header.separator != '\t', -1, true
+	in.Comma, in.TrimLeadingSpace, in.FieldsPerRecord, in.ReuseRecord = l.header.separator, l.header.separator == ' ', -1, true
 	for next := l.header.line + 1; ; {
 		limited.left = maxRecord
 		cells, err := in.Read()
@@ -236,31 +260,32 @@ func (l *List) records(text *bufio.Reader, yield func(Row, error) bool) {
 		}
 		at, _ := in.FieldPos(0)
 		next = l.header.line + at + 1
-		if row, ok := l.row(cells, l.header.line+at); ok && !yield(row, nil) {
+		if !yield(l.parseRecord(cells, l.header.line+at), nil) {
 			return
 		}
 	}
 }
 
-// row makes a device of a record. ok is false for a row that says nothing: empty, or the header once more.
-func (l *List) row(cells []string, line int) (row Row, ok bool) {
-	row.Line = line
-	repeated := true
-	if decoration(cells) {
-		return row, false
+// parseRecord makes a device of a record.
+func (l *List) parseRecord(cells []string, line int) Row {
+	row := Row{Line: line}
+	keyAt := l.header.keyColumn()
+	quotedKey := keyAt < len(cells) && strings.HasPrefix(cells[keyAt], quotedMark)
+	for i := range cells {
+		cells[i] = strings.TrimPrefix(cells[i], quotedMark)
+	}
+	if row.skipped = l.skipRecord(&row, cells, quotedKey); row.skipped {
+		return row
 	}
 	for i, cell := range cells {
-		value := clean(cell)
-		ok = ok || value != ""
-		repeated = repeated && (i < len(l.header.original) && value == clean(l.header.original[i]))
-		switch {
+		switch value := clean(cell); {
+		case i == keyAt:
+			l.readKey(&row, cells, quotedKey)
 		case i < len(l.header.names) && l.header.names[i] != "":
 			wrong := setColumn(&row.Device, l.header.names[i], value)
-			_, kept := formula(strings.TrimFunc(cell, isBlank))
-			if wrong == "" && !kept {
+			if _, kept := formula(strings.TrimFunc(cell, isBlank)); wrong == "" && !kept {
 				wrong = spoilt(l.header.names[i], value)
 			}
-			row.keptKey = row.keptKey || kept && l.header.names[i] == "key"
 			if wrong != "" {
 				row.problem(l.header.names[i], value, wrong)
 			}
@@ -268,12 +293,33 @@ func (l *List) row(cells []string, line int) (row Row, ok bool) {
 			row.problem("", value, fmt.Sprintf("the value is in column %d, which has no name", i+1))
 		}
 	}
-	if row.Device.Key == "" && !slices.ContainsFunc(row.Problems, func(p client.ListProblem) bool { return p.Column == "key" }) {
-		row.problem("key", "", "the key is empty") // the record ends before it
+	if keyAt >= len(cells) {
+		row.problem("key", "", "the key is empty")
 	}
-	if wrong := otherSeparator(cells, l.header.separator); wrong != "" && !l.separated {
-		row.problem("", cells[0], wrong)
+	if len(cells) == 1 && !l.separated && !row.keptKey {
+		l.checkSeparator(&row, cells[0])
 	}
 	l.checkCluster(&row)
-	return row, ok && !repeated
+	return row
+}
+
+// skipRecord reports whether a record is empty, the header once more, or the frame of a printed table.
+// It warns if the record could also be a device.
+func (l *List) skipRecord(row *Row, cells []string, quotedKey bool) bool {
+	values, titles := countValues(cells), l.header.original
+	sameText := func(a, b string) bool { return strings.TrimFunc(a, isBlank) == strings.TrimFunc(b, isBlank) }
+	var warning string
+	switch {
+	case values == 0:
+	case len(cells) <= len(titles) && slices.EqualFunc(cells, titles[:len(cells)], sameText):
+		warning = warnHeader
+	case !quotedKey && decoration(cells):
+		warning = warnDecoration
+	default:
+		return false
+	}
+	if values == 1 && len(cells) == len(titles) {
+		row.warn(cells[l.header.keyColumn()], warning)
+	}
+	return true
 }

@@ -231,7 +231,7 @@ nonsense
 }
 
 func TestProblemsAreCounted(t *testing.T) {
-	l, err := Open(strings.NewReader("key\n"+strings.Repeat("same\n", 1000)), Options{})
+	l, err := Open(strings.NewReader("key,cluster\nsame,west\n"+strings.Repeat("same,east\n", 999)), Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -243,9 +243,9 @@ func TestProblemsAreCounted(t *testing.T) {
 // Objects has each device in its line, leaves out what Check rejected, and tells an end that came too early.
 func TestObjects(t *testing.T) {
 	for text, want := range map[string]string{
-		"title\nkey,blocked\na,true\n\nb,\na,\nc,perhaps\nd,\n": "\n\n{\"key\":\"a\",\"blocked\":true}\n\n{\"key\":\"b\"}\n\n\n{\"key\":\"d\"}\n",
-		"{\"key\":\"a\"}\r\n\r\n{\"key\": \"a\"}":               "{\"key\":\"a\"}\n\n{\"key\": \"a\"}",
-		"{\"key\":\"a\"}\nnonsense\n{\"key\":\"b\"}\n":          "{\"key\":\"a\"}\n\n{\"key\":\"b\"}\n",
+		"title\nkey,blocked\na,true\n\nb,\na,false\nc,perhaps\nd,\n": "\n\n{\"key\":\"a\",\"blocked\":true}\n\n{\"key\":\"b\"}\n\n\n{\"key\":\"d\"}\n",
+		"{\"key\":\"a\"}\r\n\r\n{\"key\": \"a\"}":                    "{\"key\":\"a\"}\n\n{\"key\": \"a\"}",
+		"{\"key\":\"a\"}\nnonsense\n{\"key\":\"b\"}\n":               "{\"key\":\"a\"}\n\n{\"key\":\"b\"}\n",
 	} {
 		l, err := Open(strings.NewReader(text), Options{})
 		if err != nil {

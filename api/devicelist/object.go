@@ -60,6 +60,14 @@ func members(text []byte) (wrong string, exact bool) {
 	return "", exact
 }
 
+// ParseExported quickly reads a line in the exact form of an export. For any other line ok is false.
+func ParseExported(text []byte) (d client.DeviceLine, ok bool) {
+	if !utf8.Valid(text) || !plainObject(text, &d) {
+		return client.DeviceLine{}, false
+	}
+	return d, true
+}
+
 // plainObject reads an object as exports have it: without white space, escapes, null or repeated names. That is most of a large list, and takes a tenth
 // of the time that a JSON decoder needs. It reports false for anything else.
 func plainObject(text []byte, d *client.DeviceLine) bool {
@@ -90,7 +98,7 @@ func plainObject(text []byte, d *client.DeviceLine) bool {
 		}
 		isText := after[1] == '"'
 		switch {
-		case isText && string(name) == "key" && d.Key == "":
+		case isText && string(name) == "key" && d.Key == "" && value != "":
 			d.Key = value
 		case isText && string(name) == "cluster" && d.Cluster == nil:
 			d.Cluster = pointer(value)

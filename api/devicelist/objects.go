@@ -20,7 +20,7 @@ type Objects struct {
 	err     error
 }
 
-// Objects begins a pass over the rows without problems. After Check, rows whose key came before are left out too.
+// Objects begins a pass over the rows without problems. After Check, rows that contradict earlier ones are left out too.
 func (l *List) Objects() *Objects {
 	if l.Form.Format == NDJSON && l.sound {
 		text, err := l.text()
@@ -46,7 +46,7 @@ func (o *Objects) Read(p []byte) (int, error) {
 			o.err = io.EOF
 		case err != nil:
 			o.err = err
-		case len(row.Problems) == 0 && o.earlier.line(row) == 0:
+		case len(row.Problems) == 0 && o.earlier.findConflict(row) == 0:
 			o.err = o.write(row)
 		}
 	}

@@ -26,6 +26,16 @@ func (r *Repeats) Count() (n int) {
 	return n
 }
 
+// Filter returns a test that is true for each key that came more than once, and rarely for another one.
+func (r *Repeats) Filter() func(key string) bool {
+	var repeated []uint64 // ascending, as the parts are
+	r.each(func(h uint64) { repeated = append(repeated, h) })
+	return func(key string) bool {
+		_, found := slices.BinarySearch(repeated, hashOf(key))
+		return found
+	}
+}
+
 // hashes are those of keys that came more than once, nil for none.
 func (r *Repeats) hashes() (out map[uint64]bool) {
 	r.each(func(h uint64) {

@@ -56,10 +56,6 @@ func spoilt(column, value string) string {
 		return "a program has made a decimal of this number, and may have cut zeros at its beginning; export the column as text"
 	case column == "key" && nothing.MatchString(value):
 		return "this stands for an empty value; delete the row, or write the key as =\"" + value + "\""
-	case column == "key" && remark([]byte(value)):
-		return "this looks like a comment; delete the row, or write the key as =\"" + value + "\""
-	case column == "key" && strings.Contains(value, "  "):
-		return "the value has several spaces in a row, as a printed table has between its columns; write the list with turnout device export, or the key as =\"" + value + "\""
 	case inQuotes(value):
 		return "the quotation marks around the value would be a part of it; delete them"
 	case len(value) > 1 && value[0] == '\'' && value[1] >= '0' && value[1] <= '9':
@@ -174,13 +170,6 @@ func lookalikes() []lookalike {
 	}
 }
 
-// heading matches what people write above a list of keys, without spaces and signs.
-var heading = regexp.MustCompile(`^((mqtt)?(device|client|serial)?(id|identifier|no|number|nr|name)|(device)?keys?|devices?|clients?|serials?|imeis?|iccids?|uuids?|macs?|username|` +
-	`cluster|pin|pinstrict|blocked|gerät|geräte|gerätenummer|seriennummer)$`)
-
-// isHeading reports whether the first line of a list of keys is more likely its heading.
-func isHeading(line string) bool { return heading.MatchString(plainName(line)) }
-
 // plainName is the name of a column without what people write in different ways.
 func plainName(cell string) string {
 	return strings.Map(func(r rune) rune {
@@ -189,19 +178,6 @@ func plainName(cell string) string {
 		}
 		return unicode.ToLower(r)
 	}, clean(cell))
-}
-
-// otherSeparator says that a row of one cell is separated in another way than the header, "" if it is not.
-func otherSeparator(cells []string, separator rune) string {
-	if len(cells) != 1 {
-		return ""
-	}
-	for _, other := range []rune{',', ';'} {
-		if other != separator && strings.ContainsRune(cells[0], other) {
-			return fmt.Sprintf("the row has %s, and the header is separated by %s; correct the file, or name the separator if the key is right", separatorName(other), separatorName(separator))
-		}
-	}
-	return ""
 }
 
 // ParseSeparator returns the character that people name to separate columns, 0 for none.

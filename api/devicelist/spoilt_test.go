@@ -26,15 +26,6 @@ func rowsOf(t *testing.T, text string, o Options) (keys []string, problems []cli
 	return keys, r.Problems, nil
 }
 
-// What looks the same is the same key.
-func TestKeysThatLookTheSame(t *testing.T) {
-	for _, cell := range []string{"Zähler 1", "Za\u0308hler 1", "Zähler\u00a01", "\u200eZähler 1\u200f", "Zähler\u202f1\u00a0", `"=""Zähler 1"""`} {
-		if keys, problems, err := rowsOf(t, "key\n"+cell+"\n", Options{}); err != nil || len(keys) != 1 || keys[0] != "Zähler 1" {
-			t.Errorf("%q: %q, %v, %v", cell, keys, problems, err)
-		}
-	}
-}
-
 // What a program has made of a key is a problem, unless a formula says that it is meant.
 func TestSpoiltKeys(t *testing.T) {
 	for cell, want := range map[string]string{

@@ -25,10 +25,14 @@ func decoration(cells []string) bool {
 
 var rowCount = regexp.MustCompile(`^\([0-9]+ \pL+\)$`)
 
+// quotedMark begins the cells that were in quotes, which encoding/csv does not report. It is not valid in any text.
+const quotedMark = "\xff\x00\xfe"
+
 // formulas quotes cells such as ="000417" as CSV wants them: "=""000417""". People and many programs write them without, and spreadsheets take both.
+// It also puts quotedMark into quoted cells, and removes the spaces before their opening quote.
 type formulas struct {
 	from      *bufio.Reader
-	separator byte   // 0xff, which is in no text, for one beyond ASCII
+	separator []byte
 	line      []byte // the rest of it
 	quoted    bool   // the line begins within a quoted cell
 	err       error  // behind the line
@@ -70,6 +74,7 @@ func (f *formulas) quote(line []byte) []byte {
 				}
 			} else if rest[0] == '"' {
 				f.quoted, rest = true, rest[1:]
+				out, begin = append(out, `"`+quotedMark...), rest
 			}
 		}
 		for f.quoted { // up to the mark that is not doubled
@@ -83,8 +88,8 @@ func (f *formulas) quote(line []byte) []byte {
 				f.quoted = false
 			}
 		}
-		if end := bytes.IndexByte(rest, f.separator); end >= 0 {
-			rest = rest[end+1:]
+		if end := bytes.Index(rest, f.separator); end >= 0 {
+			rest = rest[end+len(f.separator):]
 		} else {
 			rest = nil
 		}
@@ -93,9 +98,9 @@ func (f *formulas) quote(line []byte) []byte {
 	return out
 }
 
-// trim takes away the spaces in front of a cell that the reader of CSV passes over.
+// trim takes away the spaces in front of a cell.
 func (f *formulas) trim(cell []byte) []byte {
-	if f.separator == '\t' {
+	if f.separator[0] == '\t' {
 		return cell
 	}
 	if trimmed := bytes.TrimLeftFunc(cell, func(r rune) bool { return r != '\n' && unicode.IsSpace(r) }); len(trimmed) > 0 {
@@ -107,5 +112,5 @@ func (f *formulas) trim(cell []byte) []byte {
 // ends reports whether a cell ends before rest.
 func (f *formulas) ends(rest []byte) bool {
 	rest = f.trim(rest)
-	return len(rest) == 0 || rest[0] == f.separator || rest[0] == '\n'
+	return len(rest) == 0 || bytes.HasPrefix(rest, f.separator) || rest[0] == '\n'
 }

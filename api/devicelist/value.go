@@ -44,7 +44,8 @@ func checkCell(value string) string {
 		return "the value has a character that an earlier program could not read (U+FFFD)"
 	case strings.ContainsFunc(value, unicode.IsControl):
 		return "the value has a control character"
-	case strings.HasPrefix(value, "#") && (strings.HasSuffix(value, "!") || strings.HasSuffix(value, "?") || value == "#N/A"):
+	case strings.HasPrefix(value, "#") && value == strings.ToUpper(value) &&
+		(strings.HasSuffix(value, "!") || strings.HasSuffix(value, "?") || value == "#N/A"):
 		return "this is the error of a formula"
 	}
 	return ""

@@ -56,7 +56,9 @@ var converted = regexp.MustCompile(`(?i)^([=+\-@'0-9.,\s]|(jan|feb|f[eé]v|mar|a
 
 // keepText writes such a value as the formula ="…", which shows it as it is. Reading a list takes the formula away again.
 func keepText(value string) string {
-	if !converted.MatchString(value) && Ordinary(value) == value && spoilt("key", value) == "" && !decoration([]string{value}) {
+	misleading := remark([]byte(value)) || strings.Contains(value, "  ") || decoration([]string{value})
+	changed := converted.MatchString(value) || clean(value) != value
+	if !misleading && !changed && spoilt("key", value) == "" {
 		return value
 	}
 	return `="` + strings.ReplaceAll(value, `"`, `""`) + `"`
