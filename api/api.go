@@ -32,6 +32,8 @@ type Options struct {
 	Remover   Remover
 	Freshness Freshness
 	Snapshots Snapshots
+	// DataDir holds device lists while they are imported. Empty means the temporary directory.
+	DataDir string
 	// NodeFailures may be nil: then no failures are shown.
 	NodeFailures NodeFailures
 	// Connections may be nil: then nothing is remembered of devices.
@@ -104,6 +106,8 @@ type API struct {
 	life            context.Context
 	endStreams      context.CancelFunc // ends life, and so the streams of events
 	lists           chan struct{}      // one for each CSV list that may be kept at once
+	spooled         atomic.Int64       // bytes of lists in temporary files
+	dataDir         string
 	bodies          bodyBudget
 	batches         chan struct{} // one for each import or removal that may be read at once; its batch takes a few times maxBatchBytes
 	failures        *rate.Limiter // log lines about requests without a valid token
@@ -153,6 +157,7 @@ func New(o Options) (*API, error) {
 		hostMustBeLocal: o.Config.TokensFile == "" && !o.Config.Insecure,
 		slots:           make(chan struct{}, maxRequests),
 		eventStreams:    make(chan struct{}, maxEventStreams),
+		dataDir:         o.DataDir,
 		lists:           make(chan struct{}, maxLists),
 		batches:         make(chan struct{}, maxBatches),
 		failures:        rate.NewLimiter(rate.Every(time.Second), 10),

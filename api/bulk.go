@@ -33,7 +33,8 @@ var byteOrderMark = []byte("\ufeff")
 // Import and export lie beside /v1/devices/, not below it: there, every name is a device key.
 func (a *API) registerBulk() {
 	in := op("import-devices", http.MethodPost, "/v1/devices:import",
-		"Import devices from lines of JSON in atomic batches; fields that a line leaves out stay as they are; the first bad line ends the import, and nothing of its batch is kept; no session is closed")
+		"Import devices from lines of JSON or CSV; fields that a line leaves out stay as they are; "+
+			"if a line is wrong, nothing is written; no session is closed")
 	in.RequestBody = &huma.RequestBody{
 		Required:    true,
 		Description: "Lines of {key, cluster, pin, pin_strict, blocked}, each at most 8 KiB; batches have up to 1000 lines and 256 KiB",
@@ -64,7 +65,8 @@ type importInput struct {
 	DryRun       bool   `query:"dry_run" doc:"true: change nothing, and count what the import would do"`
 	Encoding     string `query:"encoding" doc:"Encoding of a CSV list, such as windows-1252; found by itself where it is certain"`
 	Separator    string `query:"separator" doc:"Separator of a CSV list; found by itself"`
-	SkipRejected bool   `query:"skip_rejected" doc:"true: write a CSV list although some of its rows are rejected"`
+	SkipRejected bool   `query:"skip_rejected" doc:"true: write the other rows although some are rejected"`
+	Stream       bool   `query:"stream" doc:"true: write lines of JSON as they arrive, up to the first bad batch"`
 	request      *http.Request
 	writer       http.ResponseWriter
 }
@@ -84,25 +86,18 @@ func (a *API) importDevices(ctx context.Context, in *importInput) (*answer[clien
 	if p != nil {
 		return nil, p
 	}
-	im := importer{api: a, writer: in.writer, dry: in.DryRun}
-	if im.dry {
-		im.result.Changes = &client.ImportEffect{}
+	im := importer{api: a, writer: in.writer, dry: in.DryRun, skipRejected: in.SkipRejected, stream: in.Stream}
+	if in.Stream && (media == csvMedia || in.SkipRejected) {
+		return nil, unprocessable("query.stream", "cannot be combined with CSV or skip_rejected")
 	}
 	if media == csvMedia {
-		list, p := a.receiveList(in, parameters["charset"], &im.result)
-		if p != nil {
-			return nil, p
+		im.csv = &devicelist.Options{Encoding: in.Encoding, Charset: parameters["charset"]}
+		if im.csv.Separator, err = devicelist.ParseSeparator(in.Separator); err != nil {
+			drain(in.writer, in.request.Body)
+			return nil, unprocessable("query.separator", err.Error())
 		}
-		defer list.close()
-		im.body, im.broken = bufio.NewReaderSize(list.objects, maxLine), list.objects.Err
-	} else {
-		im.body = bufio.NewReaderSize(in.request.Body, maxLine)
 	}
-	out, err := a.finishBulk(ctx, &im, wait)
-	if err != nil {
-		drain(in.writer, in.request.Body)
-	}
-	return out, err
+	return a.finishBulk(ctx, &im, in.request.Body, wait)
 }
 
 // drain takes some more of a body that is not wanted: a sender that is still writing would lose the answer to a reset connection.
@@ -112,102 +107,124 @@ func drain(w http.ResponseWriter, body io.Reader) {
 	setWriteDeadline(w, deadline(writeTimeout))
 }
 
-// previewLines is how many lines of a dry run have bodyTimeout to arrive.
-const previewLines = 1000
-
-// importer reads lines, gathers them into batches and proposes them one after the other.
+// importer checks a list, gathers its lines into batches and proposes them one after the other.
 type importer struct {
 	api    *API
 	writer http.ResponseWriter
-	body   *bufio.Reader
 	result client.ImportResult
-	dry    bool         // count what would change, and write nothing
-	broken func() error // why the list ended early; nil for a body that is read as it comes
-	remove bool         // delete the records instead of writing them
-	keys   devicelist.Repeats
+
+	csv          *devicelist.Options // nil for NDJSON
+	dry          bool                // count what would change, and write nothing
+	remove       bool                // delete the records instead of writing them
+	skipRejected bool                // write the other lines if some are wrong
+	stream       bool                // write the lines as they arrive, unchecked
+
+	leftOut lineSet // by the check
+	created int     // records that the check found to be new
 
 	line    int // number of the line read last
-	bad     int // number of the line that is to blame, 0 for none
 	changes []fsm.DeviceChange
 	numbers []int // line of each change
 	bytes   int
 }
 
-// run imports until the end of the body or the first problem.
-func (im *importer) run(ctx context.Context) *problem {
-	setReadDeadline(im.writer, deadline(bodyTimeout))
-	for {
-		text, last, p := im.next()
-		if p != nil {
-			im.bad = im.line
+// lineVisitor gets a line that is not empty. A problem ends the pass.
+type lineVisitor func(line int, text []byte) *problem
+
+// lineSource makes one pass over a list.
+type lineSource func(lineVisitor) *problem
+
+// importBody checks the whole body, and then writes it.
+func (im *importer) importBody(ctx context.Context, body io.Reader) *problem {
+	if im.stream && !im.dry {
+		setReadDeadline(im.writer, deadline(bodyTimeout))
+		return im.writeLines(ctx, func(visit lineVisitor) *problem { return im.scanLines(body, visit) })
+	}
+	stored, p := im.api.spoolBody(im.writer, body)
+	if p != nil {
+		return p
+	}
+	defer stored.close()
+	// Another gateway may have acknowledged a new cluster a moment ago.
+	bounded, cancel := context.WithTimeout(ctx, strongWait)
+	defer cancel()
+	if _, err := im.api.freshness.Barrier(bounded); err != nil {
+		return newProblem(http.StatusServiceUnavailable, client.CodeNoLeader,
+			"the list cannot be checked without a leader; nothing was written").with("Retry-After", "1")
+	}
+	lines := func(visit lineVisitor) *problem { return im.scanLines(stored.newReader(), visit) }
+	if im.csv != nil {
+		if lines, p = im.openCSV(stored.newReader()); p != nil {
 			return p
 		}
-		if text = bytes.TrimSpace(text); len(text) > 0 {
-			if p := im.take(ctx, text); p != nil {
+	}
+	if p := im.checkList(lines); p != nil || im.dry {
+		return p
+	}
+	return im.writeLines(ctx, lines)
+}
+
+// writeLines commits batches until the end of the list or the first problem.
+func (im *importer) writeLines(ctx context.Context, lines lineSource) *problem {
+	p := lines(func(line int, text []byte) *problem {
+		if im.leftOut.has(line) {
+			return nil
+		}
+		if len(im.changes) == maxBatchLines || im.bytes+len(text) > maxBatchBytes {
+			// Another batch follows, so the local tables need not show this one yet.
+			if p := im.flush(ctx, line-1, im.api.proposer.ProposeAhead); p != nil {
 				return p
 			}
 		}
-		if last && im.broken != nil && im.broken() != nil {
-			return newProblem(http.StatusInternalServerError, client.CodeInternal, "the gateway cannot read the whole list: "+reason(im.broken()))
-		}
-		if last {
-			im.result.Duplicates = im.keys.Count()
-			return im.flush(ctx, im.line, im.api.proposer.Propose)
-		}
-	}
-}
-
-// take adds a line to the batch, and commits the batch before if there is no room.
-func (im *importer) take(ctx context.Context, text []byte) *problem {
-	if len(im.changes) == maxBatchLines || im.bytes+len(text) > maxBatchBytes {
-		// Another batch follows, so the local tables need not show this one yet.
-		if p := im.flush(ctx, im.line-1, im.api.proposer.ProposeAhead); p != nil {
+		change, p := parseLine(text)
+		if p != nil {
+			im.result.Line = line
 			return p
 		}
-	}
-	change, p := parseLine(text)
-	if im.dry {
-		im.preview(&change, p)
-		if im.line%previewLines == 0 { // no batch is committed that would move the deadline
-			setReadDeadline(im.writer, deadline(bodyTimeout))
-		}
+		im.changes, im.numbers, im.bytes = append(im.changes, change), append(im.numbers, line), im.bytes+len(text)
 		return nil
-	}
+	})
 	if p != nil {
-		im.bad = im.line
 		return p
 	}
-	im.keys.Add(string(change.Key))
-	im.changes = append(im.changes, change)
-	im.numbers = append(im.numbers, im.line)
-	im.bytes += len(text)
-	return nil
+	return im.flush(ctx, im.line, im.api.proposer.Propose)
 }
 
-// next reads one line. Only a body that ended in order has a last line.
-func (im *importer) next() (text []byte, last bool, p *problem) {
-	text, err := im.body.ReadSlice('\n')
-	if len(text) > 0 || err == nil {
-		im.line++
+// scanLines visits the lines of a body. Only a body that ended in order has a last line.
+func (im *importer) scanLines(body io.Reader, visit lineVisitor) *problem {
+	in := bufio.NewReaderSize(body, maxLine)
+	for im.line = 0; ; {
+		text, err := in.ReadSlice('\n')
+		if len(text) > 0 {
+			im.line++
+		}
+		if err != nil && !errors.Is(err, io.EOF) {
+			im.result.Line = im.line
+			if errors.Is(err, bufio.ErrBufferFull) {
+				return tooLarge("line", maxLine)
+			}
+			return readProblem(err, "body", 0)
+		}
+		if im.line == 1 {
+			text = bytes.TrimPrefix(text, byteOrderMark)
+		}
+		if text = bytes.TrimSpace(text); len(text) > 0 {
+			if p := visit(im.line, text); p != nil {
+				return p
+			}
+		}
+		if err != nil {
+			return nil
+		}
 	}
-	if im.line == 1 {
-		text = bytes.TrimPrefix(text, byteOrderMark)
-	}
-	switch {
-	case err == nil:
-		return text, false, nil
-	case errors.Is(err, io.EOF):
-		return text, true, nil
-	case errors.Is(err, bufio.ErrBufferFull):
-		return nil, false, tooLarge("line", maxLine)
-	}
-	return nil, false, readProblem(err, "body", 0)
 }
 
 func parseLine(text []byte) (fsm.DeviceChange, *problem) {
-	var d client.DeviceLine
-	if p := decodeStrict(text, &d, "line"); p != nil {
-		return fsm.DeviceChange{}, p
+	d, ok := devicelist.ParseExported(text)
+	if !ok {
+		if p := decodeStrict(text, &d, "line"); p != nil {
+			return fsm.DeviceChange{}, p
+		}
 	}
 	change := fsm.DeviceChange{
 		Key: fsm.DeviceKey(d.Key), Cluster: (*fsm.ClusterName)(d.Cluster), Pin: (*fsm.NodeName)(d.Pin), PinStrict: d.PinStrict, Blocked: d.Blocked,
@@ -220,9 +237,6 @@ func parseLine(text []byte) (fsm.DeviceChange, *problem) {
 
 // flush commits the batch; through is the line up to which everything is committed then.
 func (im *importer) flush(ctx context.Context, through int, propose proposal) *problem {
-	if im.dry {
-		return nil
-	}
 	if len(im.changes) > 0 {
 		// The whole body may have been read, and then the deadline would cancel ctx while the cluster decides.
 		setReadDeadline(im.writer, time.Time{})
@@ -240,7 +254,9 @@ func (im *importer) flush(ctx context.Context, through int, propose proposal) *p
 	}
 	im.result.LastCommittedLine = through
 	im.changes, im.numbers, im.bytes = im.changes[:0], im.numbers[:0], 0
-	setReadDeadline(im.writer, deadline(bodyTimeout))
+	if im.stream {
+		setReadDeadline(im.writer, deadline(bodyTimeout))
+	}
 	return nil
 }
 
@@ -266,15 +282,22 @@ func (im *importer) put(ctx context.Context, propose proposal) (fsm.Result, erro
 
 // refused finds the line that a refusal of the batch is about.
 func (im *importer) refused(err error) *problem {
+	p := lineRefusal(err)
+	var e *fsm.Error
+	if errors.As(err, &e) && len(p.Errors) > 0 && e.Item >= 0 && e.Item < len(im.numbers) {
+		im.result.Line = im.numbers[e.Item]
+	}
+	return p
+}
+
+// lineRefusal is a refusal of the tables that names a field of a line.
+func lineRefusal(err error) *problem {
 	p := refusal(err, false)
 	var e *fsm.Error
 	if errors.As(err, &e) && len(p.Errors) > 0 {
 		p.Errors[0].Location = "line"
 		if e.Field != "" {
 			p.Errors[0].Location += "." + e.Field
-		}
-		if e.Item >= 0 && e.Item < len(im.numbers) {
-			im.bad = im.numbers[e.Item]
 		}
 	}
 	return p

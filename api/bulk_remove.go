@@ -1,9 +1,9 @@
 package api
 
 import (
-	"bufio"
 	"context"
 	"errors"
+	"io"
 	"mime"
 	"net/http"
 	"slices"
@@ -38,22 +38,26 @@ func (a *API) removeDevices(ctx context.Context, in *removeInput) (*answer[clien
 	if p != nil {
 		return nil, p
 	}
-	im := importer{api: a, writer: in.writer, body: bufio.NewReaderSize(in.request.Body, maxLine), dry: in.DryRun, remove: true}
-	if im.dry {
-		im.result.Changes = &client.ImportEffect{}
-	}
-	return a.finishBulk(ctx, &im, wait)
+	return a.finishBulk(ctx, &importer{api: a, writer: in.writer, dry: in.DryRun, remove: true}, in.request.Body, wait)
 }
 
 // finishBulk runs an import or a removal to its end or its first problem, and makes the answer.
-func (a *API) finishBulk(ctx context.Context, im *importer, wait time.Duration) (*answer[client.ImportResult], error) {
-	select {
-	case a.batches <- struct{}{}:
-		defer func() { <-a.batches }()
-	default:
-		return nil, newProblem(http.StatusServiceUnavailable, client.CodeOverloaded, "too many imports at once; nothing was written").with("Retry-After", "5")
+func (a *API) finishBulk(
+	ctx context.Context, im *importer, body io.Reader, wait time.Duration,
+) (*answer[client.ImportResult], error) {
+	slots := a.batches
+	if im.csv != nil {
+		slots = a.lists
 	}
-	p := im.run(ctx)
+	select {
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
+	default:
+		drain(im.writer, body)
+		return nil, tooManyImports()
+	}
+	setWriteDeadline(im.writer, time.Time{}) // a long list takes minutes
+	p := im.importBody(ctx, body)
 	info := infoFrom(ctx)
 	info.lines, info.index = im.result.Accepted, im.result.Index
 	if im.dry {
@@ -63,10 +67,11 @@ func (a *API) finishBulk(ctx context.Context, im *importer, wait time.Duration) 
 		shown, cancel := context.WithTimeout(ctx, time.Second)
 		_ = a.tables.WaitIndex(shown, im.result.Index) // so that whoever looks now finds what was written
 		cancel()
-		im.result.Line = im.bad
+		drain(im.writer, body)
 		p.Import = &im.result
 		return nil, p
 	}
+	im.result.Created = im.created
 	setReadDeadline(im.writer, time.Time{})
 	setWriteDeadline(im.writer, deadline(wait+writeTimeout))
 	if wait > 0 && im.result.Index > 0 {
@@ -82,7 +87,6 @@ func (im *importer) delete(ctx context.Context, propose proposal) (fsm.Result, e
 		keys[i] = im.changes[i].Key
 	}
 	slices.Sort(keys)
-	keys = slices.Compact(keys)
 	for len(keys) > 0 {
 		res, err := propose.do(ctx, im.api.recorded(ctx, &fsm.RemoveDevices{Keys: keys}, true))
 		var refused *fsm.Error

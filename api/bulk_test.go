@@ -63,29 +63,43 @@ func TestImport(t *testing.T) {
 		{"endless line", strings.Repeat("a", 1<<20), client.ImportResult{Line: 1}, 413, "line", ""},
 		{"behind the bad line", lines(1, map[int]string{1: "nonsense"}) + lines(60000, nil), client.ImportResult{Line: 1}, 400, "line", ""},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
-			g := newRig(t)
-			g.west(t)
-			got, err := g.client(t, "").ImportDevices(t.Context(), strings.NewReader(tt.body), client.WriteOptions{})
-			if tt.status == 0 {
-				ok(t, got, err)
-			} else {
-				p := problemOf(t, err)
-				if p.Status != tt.status || len(p.Errors) != 1 || p.Errors[0].Location != tt.location {
-					t.Fatalf("want %d %s, got %v", tt.status, tt.location, p)
+		for _, stream := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s, stream %v", tt.name, stream), func(t *testing.T) {
+				want, options := tt.want, client.ImportOptions{Stream: stream}
+				if !stream && tt.status != 0 {
+					want.Accepted, want.LastCommittedLine = 0, 0
+				} else if !stream {
+					want.Created = want.Accepted
 				}
-			}
-			if (got.Index > 0) != (got.Accepted > 0) {
-				t.Errorf("index %d for %d devices", got.Index, got.Accepted)
-			}
-			got.Index = 0
-			if diff := cmp.Diff(tt.want, got); diff != "" {
-				t.Fatal(diff)
-			}
-			if n := g.tables.Status().Devices; n != tt.want.Accepted {
-				t.Errorf("%d devices in the tables, %d accepted", n, tt.want.Accepted)
-			}
-		})
+				g := newRig(t)
+				g.west(t)
+				got, err := g.client(t, "").ImportDevicesWith(t.Context(), strings.NewReader(tt.body), options, client.WriteOptions{})
+				if tt.status == 0 {
+					ok(t, got, err)
+				} else {
+					p := problemOf(t, err)
+					if p.Status != tt.status || len(p.Errors) != 1 || p.Errors[0].Location != tt.location {
+						t.Fatalf("want %d %s, got %v", tt.status, tt.location, p)
+					}
+				}
+				if (got.Index > 0) != (got.Accepted > 0) {
+					t.Errorf("index %d for %d devices", got.Index, got.Accepted)
+				}
+				if !stream && tt.status != 0 && tt.status != 413 {
+					if len(got.Problems) != 1 || got.Problems[0].Line != want.Line {
+						t.Errorf("problems: %v", got.Problems)
+					}
+					want.Rejected, want.Problems = 1, got.Problems
+				}
+				got.Index = 0
+				if diff := cmp.Diff(want, got); diff != "" {
+					t.Fatal(diff)
+				}
+				if n := g.tables.Status().Devices; n != want.Accepted {
+					t.Errorf("%d devices in the tables, %d accepted", n, want.Accepted)
+				}
+			})
+		}
 	}
 }
 
@@ -193,8 +207,8 @@ func TestImportCutOff(t *testing.T) {
 		t.Fatal("a body that was cut off is taken")
 	}
 	await.True(t, "the refusal in the log", func() bool { return strings.Contains(g.log.String(), "code=bad_request") })
-	if _, found := g.tables.Device("half"); found || g.tables.Status().Devices != 1000 {
-		t.Errorf("%d devices, want those of the whole batch", g.tables.Status().Devices)
+	if _, found := g.tables.Device("half"); found || g.tables.Status().Devices != 0 {
+		t.Errorf("%d devices, want none", g.tables.Status().Devices)
 	}
 }
 

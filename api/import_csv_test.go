@@ -57,7 +57,7 @@ func TestImportCSVWithCharset(t *testing.T) {
 
 // A list with a wrong row writes nothing, unless it is told to leave such rows out.
 func TestImportCSVWithProblems(t *testing.T) {
-	const list = "key,cluster\na,west\n8.96529E+19,west\na,west\nb,west\n"
+	const list = "key,cluster\na,west\n8.96529E+19,west\na,east\nb,west\n"
 	g := newRig(t)
 	g.west(t)
 	status, got := importCSV(t, g, "", list)
@@ -102,13 +102,13 @@ func TestRemoveMany(t *testing.T) {
 	ok(t, 0, errOf(c.ImportDevices(t.Context(), strings.NewReader(lines(2500, nil)), client.WriteOptions{})))
 	some := `{"key":"none-1"}` + "\n" + lines(2400, nil) + `{"key":"none-2"}` + "\n" + `{"key":"k00001"}` + "\n"
 	got, err := c.PreviewRemove(t.Context(), strings.NewReader(some))
-	if ok(t, got, err); got.Changes == nil || got.Changes.Removed != 2401 || got.Missing != 2 || g.tables.Len() != 2500 {
+	if ok(t, got, err); got.Changes == nil || got.Changes.Removed != 2400 || got.Missing != 2 || g.tables.Len() != 2500 {
 		t.Errorf("preview: %+v, %d devices", got, g.tables.Len())
 	}
 	commands := 0
 	g.proposer.failWith(func(fsm.Command) error { commands++; return nil })
 	got, err = c.RemoveDevices(t.Context(), strings.NewReader(some), client.WriteOptions{})
-	if ok(t, got, err); got.Accepted != 2400 || got.Missing != 3 || g.tables.Len() != 100 { // k00001 is gone when it comes again
+	if ok(t, got, err); got.Accepted != 2400 || got.Missing != 2 || g.tables.Len() != 100 { // k00001 counts once
 		t.Errorf("%+v, %d devices are left", got, g.tables.Len())
 	}
 	if commands > 5 {

@@ -69,7 +69,7 @@ func (a *API) startListedMove(ctx context.Context, in *listedMoveInput) (*answer
 func readMove(w http.ResponseWriter, body io.Reader) (spec client.MoveSpec, p *problem) {
 	in := bufio.NewReaderSize(body, maxLine)
 	for line := 1; ; line++ {
-		if line%previewLines == 1 {
+		if line%maxBatchLines == 1 {
 			setReadDeadline(w, deadline(bodyTimeout))
 		}
 		text, err := in.ReadSlice('\n')

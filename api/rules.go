@@ -127,13 +127,13 @@ func (a *API) replaceRules(ctx context.Context, in *replaceRulesInput) (*answer[
 		return nil, err
 	}
 	topo := a.tables.Topology()
-	if in.DryRun {
-		return a.previewRules(ctx, topo, cmd)
-	}
 	if !in.Force {
 		if p := a.refuseHidden(topo.Rules.List(), cmd.Rules, func(i int) string { return fmt.Sprintf("body.items[%d]", i) }); p != nil {
 			return nil, p
 		}
+	}
+	if in.DryRun {
+		return a.previewRules(ctx, topo, cmd)
 	}
 	res, err := a.write(ctx, cmd, in.WriteParams, topo.Rules.ListVersion(), want != nil)
 	if err != nil {

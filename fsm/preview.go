@@ -13,16 +13,52 @@ const (
 
 // Preview says what [PutDevices] would do with one change now, and changes nothing. The error is the refusal.
 func (t *Tables) Preview(ch *DeviceChange) (Effect, error) {
+	_, effect, err := t.previewRow(ch, nil)
+	return effect, err
+}
+
+// previewRow returns the row after a change. Rows in pending take the place of the stored ones.
+func (t *Tables) previewRow(ch *DeviceChange, pending map[DeviceKey]row) (row, Effect, error) {
 	if !ch.Key.Valid() {
-		return EffectNone, NewError(CodeInvalid, "key", "is not a device key")
+		return row{}, EffectNone, NewError(CodeInvalid, "key", "is not a device key")
 	}
-	old, known := t.rows.Load().get(ch.Key)
+	old, known := pending[ch.Key]
+	if !known {
+		old, known = t.rows.Load().get(ch.Key)
+	}
 	r, refused := changeRow(t.Topology(), old, ch, 0)
 	if refused.Code != CodeOK {
-		return EffectNone, refused.Err()
+		return row{}, EffectNone, refused.Err()
 	}
-	return effectOf(known, old, r), nil
+	return r, effectOf(known, old, r), nil
 }
+
+// Draft previews changes that build on each other, and leaves the tables alone. It is for one goroutine.
+type Draft struct {
+	tables *Tables
+	rows   map[DeviceKey]row
+}
+
+// NewDraft returns a draft without changes.
+func (t *Tables) NewDraft() *Draft { return &Draft{t, map[DeviceKey]row{}} }
+
+// Put is [Tables.Preview] after the changes that the draft has accepted so far.
+func (d *Draft) Put(ch *DeviceChange) (Effect, error) {
+	r, effect, err := d.tables.previewRow(ch, d.rows)
+	if err == nil {
+		d.rows[ch.Key] = r
+	}
+	return effect, err
+}
+
+// Has reports whether the draft has accepted a change of a device.
+func (d *Draft) Has(key DeviceKey) bool {
+	_, ok := d.rows[key]
+	return ok
+}
+
+// Len is the number of devices with a change.
+func (d *Draft) Len() int { return len(d.rows) }
 
 // effectOf compares a record before and after a change; known tells whether there was one.
 func effectOf(known bool, old, now row) Effect {

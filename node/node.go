@@ -152,6 +152,7 @@ func New(c Config, o Options) (*Node, error) {
 		Commander: commander{n.commander, n.tables, n.gateway, n.fleet}, Sessions: n.fleet, Drainer: n.fleet, Freshness: n.peer, NodeFailures: n.fleet, Alarms: n.fleet, Certificates: n.fleet, Connections: n.fleet, Events: n.fleet, Series: n.fleet, Snapshots: snapshots{n.peer}, Remover: n.peer, CheckIdentity: checkIdentity, Ready: n.ready,
 		Logger: part("api"), Audit: o.Logger.With("part", "audit"), Registerer: o.Registerer, Gatherer: o.Gatherer,
 		ClusterChecker: checker{upstream.NewChecker(guard)}, StoredSessions: storedSessions{n.commander}, Rules: rules{n.tables}, Moves: n.moves,
+		DataDir: c.DataDir,
 	})
 	if err != nil {
 		return nil, err

@@ -61,8 +61,11 @@ func (w *world) west() {
 	})
 }
 
-// TestImportStopsAtABadLine imports 2500 lines of which one is bad, through a follower and through the leader. The answer names the line, its
+var streamed = client.ImportOptions{Stream: true}
+
+// TestImportStopsAtABadLine streams 2500 lines of which one is bad, through a follower and through the leader. The answer names the line, its
 // field, and the last committed line; the tables hold exactly the lines up to that one.
+// An import that is not streamed writes none.
 func TestImportStopsAtABadLine(t *testing.T) {
 	w := newWorld(t, 3, nil)
 	w.west()
@@ -98,11 +101,17 @@ func TestImportStopsAtABadLine(t *testing.T) {
 						body.WriteString(importLine(prefix, n))
 					}
 				}
+				w.eventually("a refusal of the whole list", func() (bool, string) {
+					got, err := g.API().ImportDevices(w.ctx, strings.NewReader(body.String()), client.WriteOptions{})
+					said := fmt.Sprint(got, err)
+					return err != nil && got.Line == tt.line && !strings.Contains(said, marker), said
+				})
+				w.imported(t, g, prefix, 0)
 				var got client.ImportResult
 				var p *client.Problem
 				w.eventually("an import without an election", func() (bool, string) { // after one, the outcome can be unknown, and the import is to be repeated
 					var err error
-					if got, err = g.API().ImportDevices(w.ctx, strings.NewReader(body.String()), client.WriteOptions{}); !errors.As(err, &p) {
+					if got, err = g.API().ImportDevicesWith(w.ctx, strings.NewReader(body.String()), streamed, client.WriteOptions{}); !errors.As(err, &p) {
 						t.Fatalf("%s: %v is no refusal", g.Name, err)
 					}
 					return p.Code != client.CodeUnknown && p.Code != client.CodeNoLeader, p.Error()
@@ -144,7 +153,7 @@ func TestImportCutByLossOfLeader(t *testing.T) {
 	}
 	done := make(chan outcome, 1)
 	go func() {
-		r, err := last.API().ImportDevices(w.ctx, body, client.WriteOptions{})
+		r, err := last.API().ImportDevicesWith(w.ctx, body, streamed, client.WriteOptions{})
 		_ = body.CloseWithError(io.ErrClosedPipe)
 		done <- outcome{r, err}
 	}()

@@ -102,16 +102,37 @@ func (c *Client) SendCommand(ctx context.Context, key string, cmd Command) (Comm
 	return out, err
 }
 
-// ImportDevices streams NDJSON lines (DeviceLine) into the tables. It has no timeout but ctx. When the import stops before its end the error
+// ImportDevices writes NDJSON lines (DeviceLine) into the tables, and none of them if one is wrong.
+// It has no timeout but ctx. When the import stops before its end the error
 // is a *Problem whose Import says how far it came; the same is returned as the result.
 func (c *Client) ImportDevices(ctx context.Context, lines io.Reader, w WriteOptions) (ImportResult, error) {
 	return c.bulk(ctx, "/v1/devices:import", lines, w.query())
 }
 
+// ImportOptions say what an import does about wrong lines. They exclude each other.
+type ImportOptions struct {
+	SkipRejected bool // write the other lines, and list the wrong ones in the result
+	Stream       bool // write batches as they arrive, up to the first one with a wrong line
+}
+
+// ImportDevicesWith is [Client.ImportDevices] with options.
+func (c *Client) ImportDevicesWith(
+	ctx context.Context, lines io.Reader, o ImportOptions, w WriteOptions,
+) (ImportResult, error) {
+	query := w.query()
+	if o.SkipRejected {
+		query.Set("skip_rejected", "true")
+	}
+	if o.Stream {
+		query.Set("stream", "true")
+	}
+	return c.bulk(ctx, "/v1/devices:import", lines, query)
+}
+
 // PreviewImport counts what [Client.ImportDevices] would do with the lines, and changes nothing. Lines that would stop the import are rejected, and the
-// preview goes on.
+// preview goes on: ImportDevices fails if Rejected is not 0.
 func (c *Client) PreviewImport(ctx context.Context, lines io.Reader) (ImportResult, error) {
-	return c.bulk(ctx, "/v1/devices:import", lines, url.Values{"dry_run": {"true"}})
+	return c.bulk(ctx, "/v1/devices:import", lines, url.Values{"dry_run": {"true"}, "skip_rejected": {"true"}})
 }
 
 // RemoveDevices deletes the records of many devices. It takes lines as ImportDevices does, of which only the keys count.

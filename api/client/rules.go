@@ -128,8 +128,18 @@ func (c *Client) ReplaceRules(ctx context.Context, rules []Rule, force bool, w W
 }
 
 // PreviewRules says what ReplaceRules would do, and changes nothing. It looks at every device record, which takes about a second for each million.
+// It assumes force, so rules that could never apply are listed and are no error.
 func (c *Client) PreviewRules(ctx context.Context, rules []Rule) (RuleChanges, error) {
-	res, err := c.replaceRules(ctx, rules, url.Values{"dry_run": {"true"}}, WriteOptions{})
+	return c.CheckRules(ctx, rules, true, WriteOptions{})
+}
+
+// CheckRules is like PreviewRules, and fails where ReplaceRules with the same arguments would.
+func (c *Client) CheckRules(ctx context.Context, rules []Rule, force bool, w WriteOptions) (RuleChanges, error) {
+	query := url.Values{"dry_run": {"true"}}
+	if force {
+		query.Set("force", "true")
+	}
+	res, err := c.replaceRules(ctx, rules, query, w)
 	if err != nil || res.Changes == nil {
 		return RuleChanges{}, err
 	}

@@ -86,7 +86,12 @@ func isHeading(line string) bool {
 }
 
 // standsOut reports whether the first line is the only one without a digit, or the only one with a space.
+// A line that shares a prefix such as "pump-" with another one does not stand out.
 func standsOut(first string, rest []string) bool {
+	prefix := first[:strings.IndexAny(first, "-_/:.")+1]
+	if prefix != "" && slices.ContainsFunc(rest, func(key string) bool { return strings.HasPrefix(key, prefix) }) {
+		return false
+	}
 	onlyFirst := func(test func(string) bool) bool { return test(first) && !slices.ContainsFunc(rest, test) }
 	lacksDigit := func(key string) bool { return !strings.ContainsFunc(key, unicode.IsDigit) }
 	hasSpace := func(key string) bool { return strings.Contains(strings.TrimSpace(key), " ") }

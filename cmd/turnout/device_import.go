@@ -49,10 +49,11 @@ func (a *app) deviceImport() *cobra.Command {
 		Long: `Import devices from a file, or from standard input if FILE is "-". The file is CSV with a header of the columns key, cluster, pin, pin_strict and
 blocked, in any order, or NDJSON with one object per line. Only key is required. A field that is missing or empty keeps its stored value.
 
-Encoding and separator are detected. Titles above the header, empty rows and spaces around values are ignored. The whole file is checked first: if a
-column is unknown, a value is impossible or a key is there twice, nothing is written.
+Encoding and separator are detected. Titles above the header, empty rows and spaces around values are ignored; a key in
+double quotes keeps its spaces. The whole file is checked first: if a column, cluster or node is unknown, a value is
+impossible or two rows contradict each other, nothing is written. --dry-run has the exit code of the real run.
 
-The gateway commits the lines in batches. If the import stops, the error names the last committed line. Importing the same lines again is safe.`,
+The gateway commits the lines in batches. If it loses its leader meanwhile, the error names the last committed line. Importing the same lines again is safe.`,
 		Example: `  turnout device import devices.csv --dry-run
   turnout device import devices.csv
   turnout device export | gzip > devices.ndjson.gz
@@ -62,7 +63,7 @@ The gateway commits the lines in batches. If the import stops, the error names t
 	c.Flags().BoolVar(&dry, "dry-run", false, "write nothing, and show what would change")
 	c.Flags().BoolVar(&skip, "skip-rejected", false, "write the other rows although some are rejected, and ignore unknown columns")
 	w := addWriteFlags(c)
-	c.PreRun = func(*cobra.Command, []string) { a.conn.consistent = !dry } // a cluster may have been added a moment ago
+	c.PreRun = func(*cobra.Command, []string) { a.conn.consistent = true } // a cluster may have been added a moment ago
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		options, err := form.options()
 		if err != nil {
@@ -82,8 +83,7 @@ The gateway commits the lines in batches. If the import stops, the error names t
 		if len(report.Problems) > 0 {
 			a.printProblems(report.Problems, report.More)
 			if !skip && !dry {
-				return fmt.Errorf("problems in the list: %d; nothing was written; correct them, or import the other rows with --skip-rejected",
-					len(report.Problems)+report.More)
+				return listRefused(len(report.Problems) + report.More)
 			}
 		}
 		if report.Devices+report.Rejected == 0 {
@@ -96,32 +96,48 @@ The gateway commits the lines in batches. If the import stops, the error names t
 			res, err = cl.PreviewImport(ctx, lines)
 		} else {
 			progress := &progressReader{from: lines, report: func(n int) { fmt.Fprintf(a.stderr, "turnout: device import: %d lines sent\n", n) }}
-			res, err = cl.ImportDevices(ctx, progress, w.options())
+			res, err = cl.ImportDevicesWith(ctx, progress, client.ImportOptions{SkipRejected: skip}, w.options())
+		}
+		a.printProblems(res.Problems, res.MoreProblems)
+		if err != nil && res.Rejected > 0 && !skip {
+			return listRefused(res.Rejected)
 		}
 		if err = errors.Join(lines.Err(), err); err != nil {
 			return importError(err)
 		}
-		if dry {
-			a.printProblems(res.Problems, res.MoreProblems)
-		}
-		res.Encoding = list.Form.Encoding
+		res.Encoding, res.Warnings = list.Form.Encoding, report.Warnings
 		res.Rejected += report.Rejected
 		res.Problems = append(report.Problems, res.Problems...)
 		res.MoreProblems += report.More
-		if a.output == outputJSON {
-			return a.printJSON(res)
-		}
-		if !list.Form.Documented() {
-			fmt.Fprintf(a.stderr, "turnout: device import: read as %s\n", list.Form)
-		}
-		if dry {
-			_, err = fmt.Fprintf(a.stdout, "%d new, %d moved, %d changed, %d unchanged, %d rejected; nothing was written\n",
-				res.Changes.New, res.Changes.Moved, res.Changes.Changed, res.Changes.Unchanged, res.Rejected)
+		if err := a.printImport(res, list.Form); err != nil || skip || len(res.Problems) == 0 {
 			return err
 		}
-		_, err = fmt.Fprintf(a.stdout, "%d devices written%s, last committed line %d%s\n", res.Accepted-res.Duplicates, skipped(res), res.LastCommittedLine, lagging(res.Lagging))
-		return err
+		return listRefused(len(res.Problems) + res.MoreProblems)
 	})
+}
+
+// listRefused ends an import of a list with problems, and its dry run.
+func listRefused(problems int) error {
+	return fmt.Errorf("problems in the list: %d; nothing was written; "+
+		"correct them, or import the other rows with --skip-rejected", problems)
+}
+
+// printImport says what an import did or would do.
+func (a *app) printImport(res client.ImportResult, form devicelist.Form) error {
+	if a.output == outputJSON {
+		return a.printJSON(res)
+	}
+	if !form.Documented() {
+		fmt.Fprintf(a.stderr, "turnout: device import: read as %s\n", form)
+	}
+	if c := res.Changes; c != nil {
+		_, err := fmt.Fprintf(a.stdout, "%d new, %d moved, %d changed, %d unchanged, %d rejected; nothing was written\n",
+			c.New, c.Moved, c.Changed, c.Unchanged, res.Rejected)
+		return err
+	}
+	_, err := fmt.Fprintf(a.stdout, "%d devices written%s, last committed line %d%s\n",
+		res.Accepted-res.Duplicates, skipped(res), res.LastCommittedLine, lagging(res.Lagging))
+	return err
 }
 
 // skipped counts the lines of an import that are no device of their own.
@@ -154,6 +170,9 @@ func (a *app) openList(name string, o devicelist.Options) (*devicelist.List, *de
 	if err != nil {
 		done()
 		return nil, nil, nil, err
+	}
+	for _, w := range report.Warnings {
+		fmt.Fprintf(a.stderr, "warning: line %d, %+q: %s\n", w.Line, w.Value, w.Message)
 	}
 	return list, report, done, nil
 }

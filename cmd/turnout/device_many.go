@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/api/devicelist"
 )
 
 // selection names many devices for one verb: those of a file, or all whose records match.
@@ -20,6 +21,8 @@ type selection struct {
 	form  listFlags
 	match client.DeviceQuery
 	dry   bool
+	// recorded refuses a file with a key that has no record, so that a mistyped key makes none.
+	recorded bool
 }
 
 // addSelection gives a verb the flags of a selection beside its own arguments. args checks those that are left then.
@@ -52,53 +55,99 @@ func (s *selection) many() bool { return s.file != "" || s.match.Prefix != "" ||
 // run sends a line for each selected device to do or, for a dry run, to preview.
 func (s *selection) run(ctx context.Context, a *app, cl *client.Client, change client.DeviceLine, do, preview func(io.Reader) (client.ImportResult, error)) (client.ImportResult, error) {
 	devices := cl.ExportDevices(ctx, s.match)
+	var keys *keyFile
 	if s.file != "" {
-		keys, _, done, err := a.openKeys(s.file, &s.form)
-		if err != nil {
+		var err error
+		if keys, err = a.openKeys(ctx, cl, s.file, &s.form); err != nil {
 			return client.ImportResult{}, err
 		}
-		defer done()
-		devices = keys
+		defer keys.close()
+		devices = keys.eachDevice
 	}
-	lines := newChangeLines(devices, change)
-	defer lines.stop()
-	send := do
-	if s.dry {
-		send = preview
+	send := func(request func(io.Reader) (client.ImportResult, error)) (client.ImportResult, error) {
+		lines := newChangeLines(devices, change)
+		defer lines.stop()
+		res, err := request(lines)
+		switch {
+		case lines.err != nil && !errors.Is(lines.err, io.EOF):
+			return res, lines.err
+		case len(res.Problems) > 0:
+			if keys != nil {
+				a.printProblems(keys.locateProblems(res.Problems), res.MoreProblems)
+			}
+			return res, fmt.Errorf("not possible for %s: %s; nothing was changed",
+				counted(res.Rejected, "device"), res.Problems[0].Message)
+		case err != nil:
+			return res, importError(err)
+		}
+		return res, nil
 	}
-	res, err := send(lines)
-	if lines.err != nil && !errors.Is(lines.err, io.EOF) {
-		return res, lines.err
+	if recorded := s.recorded && keys != nil; s.dry || recorded {
+		res, err := send(preview)
+		if err == nil && recorded && res.Changes != nil && res.Changes.New > 0 {
+			err = fmt.Errorf("%d of the devices have no record; nothing was changed", res.Changes.New)
+		}
+		if err != nil || s.dry {
+			return res, err
+		}
 	}
-	if err != nil {
-		return res, importError(err)
-	}
-	return res, nil
+	return send(do)
 }
 
-// openKeys opens a file that names devices: CSV with a column of keys, NDJSON, or one key per line. number counts its rows. done must be called at the end.
-func (a *app) openKeys(file string, form *listFlags) (devices iter.Seq2[client.DeviceLine, error], number int, done func(), err error) {
+// keyFile names devices: CSV with a column of keys, NDJSON, or one key per line.
+type keyFile struct {
+	list  *devicelist.List
+	rows  int
+	close func()
+}
+
+// openKeys opens and checks a file of keys. The caller closes it.
+func (a *app) openKeys(ctx context.Context, cl *client.Client, file string, form *listFlags) (*keyFile, error) {
 	options, err := form.options()
 	if err != nil {
-		return nil, 0, nil, err
+		return nil, err
 	}
 	options.KeysOnly = true
+	options.HasRecord = func(key string) bool {
+		_, err := cl.Device(ctx, key)
+		return err == nil
+	}
 	list, report, done, err := a.openList(file, options)
 	if err != nil {
-		return nil, 0, nil, err
+		return nil, err
 	}
 	if report.Rejected > 0 {
 		done()
 		a.printProblems(report.Problems, report.More)
-		return nil, 0, nil, fmt.Errorf("problems in the list: %d; nothing was changed", len(report.Problems)+report.More)
+		return nil, fmt.Errorf("problems in the list: %d; nothing was changed", len(report.Problems)+report.More)
 	}
-	return func(yield func(client.DeviceLine, error) bool) {
-		for row, err := range list.Rows() {
-			if !yield(row.Device, err) {
-				return
-			}
+	if line := list.Form.Header; line > 1 || len(report.Problems) > 0 { // only unknown columns are left
+		fmt.Fprintf(a.stderr, "warning: only the column key below line %d is read; the rest of the file is ignored\n", line)
+	}
+	return &keyFile{list, report.Devices, done}, nil
+}
+
+// eachDevice makes one pass over the file.
+func (k *keyFile) eachDevice(yield func(client.DeviceLine, error) bool) {
+	for row, err := range k.list.Rows() {
+		if !yield(row.Device, err) {
+			return
 		}
-	}, report.Devices, done, nil
+	}
+}
+
+// locateProblems turns the line numbers of a request, which has one line per device, into lines and keys of the file.
+func (k *keyFile) locateProblems(problems []client.ListProblem) (located []client.ListProblem) {
+	sent := 0
+	for row, err := range k.list.Rows() {
+		if sent++; err != nil || len(located) == len(problems) {
+			break
+		}
+		if p := problems[len(located)]; p.Line == sent {
+			located = append(located, client.ListProblem{Line: row.Line, Value: row.Device.Key, Message: p.Message})
+		}
+	}
+	return located
 }
 
 // changeLines reads as NDJSON that has the same change for each device.
@@ -151,10 +200,12 @@ func (a *app) printMany(res client.ImportResult, done string) error {
 		return err
 	}
 	if c := res.Changes; c != nil {
-		a.printProblems(res.Problems, res.MoreProblems)
-		_, err := fmt.Fprintf(a.stdout, "%d devices would be %s, %d of them without a record so far; %d are already%s%s; nothing was changed\n",
-			c.New+c.Moved+c.Changed, done, c.New, c.Unchanged, missing, rejected(res.Rejected))
+		_, err := fmt.Fprintf(a.stdout, "%d devices would be %s, %d of them without a record so far; %d are already%s; nothing was changed\n",
+			c.New+c.Moved+c.Changed, done, c.New, c.Unchanged, missing)
 		return err
+	}
+	if res.Created > 0 {
+		missing = fmt.Sprintf(", %d of them without a record so far", res.Created)
 	}
 	_, err := fmt.Fprintf(a.stdout, "%d devices %s%s%s\n", res.Accepted-res.Duplicates, done, missing, lagging(res.Lagging))
 	return err
@@ -256,17 +307,7 @@ func (a *app) blockMany(ctx context.Context, cl *client.Client, s *selection, bl
 		return usageError("--close is for one device; end the sessions of many with session close")
 	}
 	change := client.DeviceLine{Blocked: &blocked}
-	if !blocked && !s.dry && s.file != "" { // a mistyped key must not make a record
-		dry := *s
-		dry.dry = true
-		res, err := dry.write(ctx, a, cl, change, o)
-		if err != nil {
-			return err
-		}
-		if res.Changes != nil && res.Changes.New > 0 {
-			return fmt.Errorf("%d of the devices have no record; nothing was changed", res.Changes.New)
-		}
-	}
+	s.recorded = !blocked
 	res, err := s.write(ctx, a, cl, change, o)
 	if err != nil {
 		return err

@@ -131,18 +131,18 @@ The move stops itself if more than 5 % (and at least 20) of the connected device
 		if keys == "" {
 			return a.startMove(ctx, cl, "move start", spec, nil, &pace, w)
 		}
-		devices, number, done, err := a.openKeys(keys, &form)
+		file, err := a.openKeys(ctx, cl, keys, &form)
 		if err != nil {
 			return err
 		}
-		defer done()
-		switch {
+		defer file.close()
+		switch number := file.rows; {
 		case number == 0:
 			return fmt.Errorf("the list %s has no devices", cell(keys))
 		case number > client.MaxMoveKeys:
 			return fmt.Errorf("the list has %d devices, and a move can have %d; select them by --from, --prefix or --pattern, or move them in several parts", number, client.MaxMoveKeys)
 		}
-		lines := newChangeLines(devices, client.DeviceLine{})
+		lines := newChangeLines(file.eachDevice, client.DeviceLine{})
 		defer lines.stop()
 		return a.startMove(ctx, cl, "move start", spec, lines, &pace, w)
 	})
@@ -164,7 +164,10 @@ func (a *app) startMove(ctx context.Context, cl *client.Client, verb string, spe
 		if err != nil {
 			return err
 		}
-		return a.printPlan(ctx, cl, verb, &spec, &p)
+		if err := a.printPlan(ctx, cl, verb, &spec, &p); err != nil || p.Refusal == "" {
+			return err
+		}
+		return errors.New("the move would be refused: " + p.Refusal)
 	}
 	res, err := start(ctx, spec, w.options())
 	if err != nil {

@@ -53,7 +53,7 @@ func TestMoveVerbs(t *testing.T) {
 		{"move_start_json", "start --from west --to east -o json", map[string][]answer{post: started}},
 		{"move_dry_run", "start --from west --to east --dry-run", map[string][]answer{post: ok(client.MoveResult{Plan: &plan})}},
 		{"move_dry_run_waits", "start --from west --to east --dry-run --wave 1%:10m --wave 10%:1h --window 22:00-05:00", map[string][]answer{post: ok(client.MoveResult{Plan: &later})}},
-		{"move_dry_run_nobody", "start --from west --to east --dry-run --pattern ^pump-", map[string][]answer{post: ok(client.MoveResult{Plan: &client.MovePlan{NodesUp: 2}})}},
+		{"move_dry_run_nobody", "start --from west --to east --dry-run --pattern ^pump-", map[string][]answer{post: ok(client.MoveResult{Plan: &client.MovePlan{NodesUp: 2, Refusal: "nothing to move"}})}},
 		{"move_start_waits", "start --from west --to east --window 22:00-05:00", map[string][]answer{post: ok(client.MoveResult{WriteResult: written, Move: &waiting})}},
 		{"move_follow", "start --from west --to east --follow", map[string][]answer{post: started, get: append(ok(running), append(ok(moving("waiting", "until 12:10 UTC, after a wave", half)), ok(done)...)...)}},
 		{"move_follow_json", "start --from west --to east --follow -o json", map[string][]answer{post: started, get: ok(done)}},

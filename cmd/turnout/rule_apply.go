@@ -40,8 +40,10 @@ listener, the answer counts the devices for which that matters as uncertain.`,
 			return err
 		}
 		rules := file.rules()
+		o := w.options()
+		o.IfMatch = file.Version
 		if *dry {
-			changes, err := cl.PreviewRules(ctx, rules)
+			changes, err := cl.CheckRules(ctx, rules, *force, o)
 			if err != nil {
 				return file.locate(err)
 			}
@@ -50,8 +52,6 @@ listener, the answer counts the devices for which that matters as uncertain.`,
 			}
 			return a.printRuleChanges(changes)
 		}
-		o := w.options()
-		o.IfMatch = file.Version
 		res, err := cl.ReplaceRules(ctx, rules, *force, o)
 		if err != nil {
 			return file.locate(err)

@@ -186,6 +186,9 @@ func (m *Moves) PlanMove(ctx context.Context, in client.MoveSpec) (client.MovePl
 		return client.MovePlan{}, fsm.NewError(fsm.CodeInvalid, "to", "no such cluster")
 	}
 	out := client.MovePlan{Devices: p.devices, Connected: p.connected, Room: roomIn(m.tables, to), NodesUp: to.NodesTaking()}
+	if p.devices == 0 {
+		out.Refusal = "nothing to move"
+	}
 	if opens := opening(p.spec.Window, time.Now()); !opens.IsZero() {
 		out.Begins = &opens
 	}

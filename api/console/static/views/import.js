@@ -31,8 +31,8 @@ export async function open(page) {
     } catch (error) {
       if (error.name === 'AbortError') return
       const found = error.body?.import
-      if (query.dry_run && found?.problems) preview(file, found)
-      else replace(result, problem(error), found ? h('p', `It stopped at line ${number(found.line)}. Lines up to ${number(found.last_committed_line)} are imported. Correct the file and import all of it again.`) : null)
+      if (query.dry_run && found?.changes) preview(file, found)
+      else replace(result, problem(error), found?.accepted ? h('p', `Lines up to ${number(found.last_committed_line)} are imported. Import the whole file again.`) : null)
     }
   }
 
@@ -42,6 +42,7 @@ export async function open(page) {
     const useful = (effect.new || 0) + (effect.moved || 0) + (effect.changed || 0)
     replace(result, section(file.name,
       wrong ? h('p', status('warn', `${count(wrong, 'problem')} in the list`)) : null,
+      (found.warnings || []).map(w => h('p', status('warn', `Line ${number(w.line)}, “${w.value}”: ${w.message}`))),
       facts([['New devices', number(effect.new || 0)], ['To another cluster', number(effect.moved || 0)], ['Other changes', number(effect.changed || 0)], ['As they are', number(effect.unchanged || 0)],
         ['Rows left out', found.rejected ? number(found.rejected) : null], ['Encoding', found.encoding]]),
       wrong ? table('Problems', [{ name: 'Line', cell: p => number(p.line) }, { name: 'Column', cell: p => p.column || '–' }, { name: 'Value', kind: 'text', cell: p => p.value || '–' }, { name: 'Problem', kind: 'text', cell: p => p.message }], found.problems) : null,

@@ -97,7 +97,7 @@ export async function open(page) {
       async check(v) {
         const name = old?.name || v.name, next = { name, ...rule(v) }
         const all = old ? rules.map(r => r.name === name ? next : r) : [...rules, next]
-        const { changes } = await call('PUT', '/v1/rules', { query: { dry_run: true }, body: { items: all } })
+        const { changes } = await call('PUT', '/v1/rules', { query: { dry_run: true, force: true }, body: { items: all } })
         return effect(changes, name)
       },
       async submit(v) {

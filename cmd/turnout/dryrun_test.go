@@ -1,0 +1,57 @@
+package main
+
+import (
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// Against a real gateway, each dry run ends as its real run does, and neither changes a record if it fails.
+func TestDryRunHasVerdictOfRealRun(t *testing.T) {
+	s := startServe(t, "--config", writeFile(t, "turnout.yaml", keepOpen), "--name", "gw", "--data-dir", t.TempDir())
+	defer func() {
+		s.signals <- syscall.SIGTERM
+		s.wait(t)
+	}()
+	environ := []string{"TURNOUT_URL=http://" + s.next(t, s.stdout, `api=(\S+)`)[1]}
+	eventually(t, environ, "ready", "health", "--ready")
+	eventually(t, environ, "added", "cluster", "add", "west", "--node", "w1=127.0.0.1:1")
+	eventually(t, environ, "assigned", "device", "assign", "pump-1", "west", "--pin", "w1")
+	const hidden = "items:\n- {name: a, match: {protocol: '3.1'}, action: refuse}\n" +
+		"- {name: b, match: {protocol: '3.1'}, action: refuse}\n"
+	for _, tc := range []struct {
+		command, input string
+		code           int
+		says           string
+	}{
+		{"device import -", "key,colour\npump-2,red\n", exitError, "column is not known"},
+		{"device import -", "key,cluster,pin\npump-2,west,\npump-3,west,w9\n", exitError, "line 3, column pin"},
+		{"device import - -o json", "key,pin_strict\npump-2,true\n", exitError, "needs a pin"},
+		{"device import - --skip-rejected", "key,cluster,pin\npump-2,west,\npump-3,west,w9\n", exitOK, "1 rejected"},
+		{"device import - --skip-rejected", "Device ID,Key\npump-1,abc\n", exitError, "secrets"},
+		{"device import -", "key\n\"pump-4 \"\n", exitOK, `warning: line 2, "pump-4 "`},
+		{"device pin w1 --file -", "key\npump-2\n\npump-9\n", exitError, "line 4, pump-9"},
+		{"device pin w9 --prefix pump-2", "", exitError, "no such node"},
+		{"device unblock --file -", "pump-1\npump-9\n", exitError, "no record"},
+		{"device block --file -", "thingName\npump-1\n", exitError, "heading"},
+		{"device block --file -", "pump-1\npump-8\n", exitOK, "1 of them without a record"},
+		{"device remove --file -", "Device ID,Key\npump-1,abc\n", exitError, "secrets"},
+		{"device remove --file -", "pump-8\npump-8\npump-2\n", exitOK, "2 devices"},
+		{"move start --to west --keys -", "Pumps\npump-1\n", exitError, "heading"},
+		{"move start --to west --keys -", "pump-1\n", exitError, ""},
+		{"rule apply -", hidden, exitError, "could never apply"},
+		{"rule apply - --force", hidden, exitOK, ""},
+		{"rule apply - --force", "version: 1\n" + hidden, exitError, ""},
+	} {
+		before := run(t, environ, "", "device", "export").stdout
+		for _, flag := range []string{" --dry-run", ""} {
+			r := run(t, environ, tc.input, strings.Fields(tc.command+flag)...)
+			if r.code != tc.code || !strings.Contains(r.stdout+r.stderr, tc.says) {
+				t.Errorf("%s%s with %q: exit code %d, %s%s", tc.command, flag, tc.input, r.code, r.stdout, r.stderr)
+			}
+			if (flag != "" || r.code != exitOK) && run(t, environ, "", "device", "export").stdout != before {
+				t.Errorf("%s%s with %q changed records", tc.command, flag, tc.input)
+			}
+		}
+	}
+}
