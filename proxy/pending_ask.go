@@ -1,7 +1,9 @@
 package proxy
 
 import (
+	"cmp"
 	"net/netip"
+	"strings"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -9,11 +11,13 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/route"
 )
 
-// Registry is the operator's registry of devices. Under the policy ask it says where unknown devices belong. Event loops call both methods, so these must
+// Registry is the operator's registry of devices. Under the policy ask it says where unknown devices belong. Event loops call Known and Ask, so these must
 // not wait.
 type Registry interface {
-	// Known returns an answer that the registry gave lately.
-	Known(fsm.Policy, fsm.DeviceKey) (Answer, bool)
+	// Known returns an answer that the registry gave lately to the same question.
+	Known(Question) (Answer, bool)
+	// Recall is Known for explanations, where empty fields match anything. Conflicting answers count as none.
+	Recall(Question) Answer
 	// Ask has the registry asked. done is called at most once, on any goroutine. After the deadline of the question it may never be called.
 	Ask(q Question, done func(Answer))
 }
@@ -44,8 +48,14 @@ type Answer struct {
 func (p *pendingConn) choose(v *route.View, req *route.Request, key []byte, c *mqtt.Connect) (chosen bool) {
 	policy, g := v.Topology.Settings.Unknown, p.g
 	if policy.Kind == fsm.PolicyAsk && g.registry != nil && !p.asked && (!req.Keyed || req.Found || g.mayPlace()) {
-		if p.answer, p.asked = g.registry.Known(policy, fsm.DeviceKey(key)); !p.asked {
-			p.ask(&policy, fsm.DeviceKey(key), c)
+		from := p.origin()
+		q := Question{
+			Policy: policy, Key: fsm.DeviceKey(key), ClientID: shown(c.ClientID), Username: shown(c.Username),
+			CommonName: p.tls.CommonName, ServerName: shown([]byte(from.ServerName)), Listener: from.Listener,
+			Source: from.Source, Protocol: p.version,
+		}
+		if p.answer, p.asked = g.registry.Known(q); !p.asked {
+			p.askRegistry(q)
 			return false
 		}
 	}
@@ -53,20 +63,15 @@ func (p *pendingConn) choose(v *route.View, req *route.Request, key []byte, c *m
 	return true
 }
 
-// ask asks the registry. The device waits for half of connect_timeout at most, so that there is time left for the nodes.
-func (p *pendingConn) ask(policy *fsm.Policy, key fsm.DeviceKey, c *mqtt.Connect) {
-	wait := min(time.Duration(policy.AskMillis())*time.Millisecond, p.g.cfg.ConnectTimeout/2)
-	from := p.origin()
+// askRegistry lets the device wait for half of connect_timeout at most, so that there is time left for the nodes.
+func (p *pendingConn) askRegistry(q Question) {
+	wait := min(time.Duration(q.Policy.AskMillis())*time.Millisecond, p.g.cfg.ConnectTimeout/2)
+	q.Deadline = time.Now().Add(wait)
 	p.asking = true
 	p.arm(wait)
 	p.dev.Resume()
 	post := p.poster()
-	p.g.registry.Ask(Question{
-		Policy: *policy, Key: key, ClientID: shown(c.ClientID), Username: shown(c.Username), CommonName: p.tls.CommonName,
-		ServerName: shown([]byte(from.ServerName)), Listener: from.Listener, Source: from.Source, Protocol: p.version, Deadline: time.Now().Add(wait),
-	}, func(a Answer) {
-		post(func() { p.answered(a) })
-	})
+	p.g.registry.Ask(q, func(a Answer) { post(func() { p.answered(a) }) })
 }
 
 // answered goes on with the answer of the registry, unless the device has left meanwhile or waited for too long.
@@ -96,10 +101,18 @@ func (g *Gateway) choose(v *route.View, req *route.Request, a Answer) route.Choi
 }
 
 // explainChoice returns the same without asking anybody.
-func (g *Gateway) explainChoice(v *route.View, key fsm.DeviceKey, req *route.Request) route.Choice {
+func (g *Gateway) explainChoice(v *route.View, key fsm.DeviceKey, req *route.Request, ask *route.ExplainRequest) route.Choice {
 	var a Answer
 	if g.registry != nil && v.Topology.Settings.Unknown.Kind == fsm.PolicyAsk {
-		a, _ = g.registry.Known(v.Topology.Settings.Unknown, key)
+		none, from := new(string), ask.From
+		q := Question{
+			Policy: v.Topology.Settings.Unknown, Key: key, Source: from.Source, Protocol: from.Protocol,
+			Listener: *cmp.Or(from.Listener, none), ServerName: strings.ToLower(*cmp.Or(from.ServerName, none)),
+		}
+		if c := ask.Connect; c != nil {
+			q.ClientID, q.Username, q.CommonName = c.ClientID, *cmp.Or(c.Username, none), c.Certificate.CommonName
+		}
+		a = g.registry.Recall(q)
 	}
 	return g.choose(v, req, a)
 }

@@ -1,7 +1,6 @@
 package registry
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -32,6 +31,23 @@ const (
 
 // Ask implements proxy.Registry.
 func (r *Registry) Ask(q proxy.Question, done func(proxy.Answer)) {
+	r.mu.Lock()
+	failing := r.isFailing(&q.Policy)
+	r.mu.Unlock()
+	if failing && q.Policy.Fallback != fsm.FallbackLater { // the fallback is final, and the registry may be back
+		time.AfterFunc(recoveryGrace, func() { r.askOrSkip(q, done) })
+		return
+	}
+	r.askOrSkip(q, done)
+}
+
+// isFailing reports whether the registry has failed repeatedly until just now, and a question is testing it already.
+// The caller holds mu.
+func (r *Registry) isFailing(p *fsm.Policy) bool {
+	return r.failures >= maxFailures && r.running > 0 && time.Since(r.failed) < max(2*askTimeout(p), outageMemory)
+}
+
+func (r *Registry) askOrSkip(q proxy.Question, done func(proxy.Answer)) {
 	if skipped := r.enqueueQuestion(q, done); skipped != "" {
 		r.requests.WithLabelValues(resultSkipped).Inc()
 		done(proxy.Answer{Text: skipped})
@@ -42,7 +58,8 @@ func (r *Registry) Ask(q proxy.Question, done func(proxy.Answer)) {
 func (r *Registry) enqueueQuestion(q proxy.Question, done func(proxy.Answer)) (skipped string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if old := r.open[q.Key]; q.Key != "" && old != nil && old.Policy.URL == q.Policy.URL { // the device has connected again
+	key := r.keyOf(&q)
+	if old := r.open[key]; old != nil { // the device has connected again
 		old.done = append(old.done, done)
 		if q.Deadline.After(old.until) {
 			old.until = q.Deadline
@@ -52,14 +69,14 @@ func (r *Registry) enqueueQuestion(q proxy.Question, done func(proxy.Answer)) (s
 	switch {
 	case r.ctx.Err() != nil:
 		return "the gateway is stopping"
-	case r.failures >= maxFailures && r.running > 0:
+	case r.isFailing(&q.Policy):
 		return "it has not answered lately: " + r.failure
 	case r.running >= r.config.MaxRequests && len(r.queue) >= maxQueued:
 		return "too many devices wait for its answers"
 	}
-	x := &question{Question: q, done: []func(proxy.Answer){done}, until: q.Deadline}
+	x := &question{Question: q, key: key, done: []func(proxy.Answer){done}, until: q.Deadline}
 	if q.Key != "" {
-		r.open[q.Key] = x
+		r.open[key] = x
 	}
 	if r.running >= r.config.MaxRequests {
 		r.queue = append(r.queue, x)
@@ -78,10 +95,10 @@ func (r *Registry) askAll(q *question) {
 		r.recordOutcome(time.Now(), err)
 		if q.Key != "" {
 			if answer.Cluster != "" || answer.Refusal != route.Routed {
-				r.known.add(time.Now(), &q.Policy, q.Key, answer)
+				r.known.add(time.Now(), q.key, answer)
 			}
-			if r.open[q.Key] == q {
-				delete(r.open, q.Key)
+			if r.open[q.key] == q {
+				delete(r.open, q.key)
 			}
 		}
 		done := q.done
@@ -103,8 +120,8 @@ func (r *Registry) popQuestion(now time.Time) *question {
 			return q
 		}
 		r.requests.WithLabelValues(resultSkipped).Inc()
-		if r.open[q.Key] == q {
-			delete(r.open, q.Key)
+		if r.open[q.key] == q {
+			delete(r.open, q.key)
 		}
 	}
 	r.queue = nil
@@ -127,11 +144,9 @@ func (r *Registry) recordOutcome(now time.Time, err error) {
 	}
 }
 
-// askAndCount sends one request.
+// askAndCount gets one answer and counts its result.
 func (r *Registry) askAndCount(q *question) (answer proxy.Answer, err error) {
-	ctx, cancel := context.WithDeadline(r.ctx, q.Deadline)
-	defer cancel()
-	answer, err = r.postQuestion(ctx, &q.Question)
+	answer, err = r.postQuestion(q)
 	result := resultCluster
 	switch {
 	case err != nil:
@@ -165,21 +180,16 @@ type reply struct {
 	Text    string `json:"text"`
 }
 
-func (r *Registry) postQuestion(ctx context.Context, q *proxy.Question) (proxy.Answer, error) {
+func (r *Registry) postQuestion(q *question) (proxy.Answer, error) {
 	if r.config.SecretFile == "" {
 		return proxy.Answer{}, errors.New(noSecret)
 	}
-	body, err := json.Marshal(request{
-		Device: string(q.Key), ClientID: q.ClientID, Username: q.Username, CertificateCN: q.CommonName, ServerName: q.ServerName, Listener: q.Listener,
-		Source: q.Source.Unmap().String(), Protocol: q.Protocol.String(), GatewayName: r.name,
-	})
+	body, err := json.Marshal(q.key.request)
 	if err != nil {
 		return proxy.Answer{}, errors.New("the request cannot be made")
 	}
-	resp, err := r.sender.Post(ctx, q.Policy.URL, fmt.Sprintf("%s-%d", r.epoch, r.number.Add(1)), body)
+	resp, err := r.postWithRetries(q, body)
 	switch {
-	case err != nil && ctx.Err() != nil:
-		return proxy.Answer{}, errors.New("it did not answer in time")
 	case err != nil:
 		return proxy.Answer{}, err
 	case resp.Status != http.StatusOK:

@@ -2,7 +2,7 @@
 //
 // Questions are HTTP requests, signed like those of the webhook. Only a few are under way at a time, and the others wait in a queue. A device that waits for
 // too long is dropped from it, because the gateway has gone on with the fallback by then. While the registry does not answer, it gets one question at a
-// time, and the other devices do not wait at all. Answers are kept for a while, in a limited number.
+// time, and the other devices hardly wait. Transient failures are retried. Answers are cached by the whole question.
 //
 // The package refuses to decide what follows from an answer, or from none: that is up to package proxy.
 package registry
@@ -93,7 +93,7 @@ type Registry struct {
 	mu       sync.Mutex // guards what follows
 	running  int        // questions that are being asked
 	queue    []*question
-	open     map[fsm.DeviceKey]*question // in the queue or being asked, by the key of the device
+	open     map[questionKey]*question // in the queue or being asked
 	known    answers
 	failures int // questions without an answer in a row
 	failure  string
@@ -104,6 +104,7 @@ type Registry struct {
 // question is one device, with the connections that wait for its answer.
 type question struct {
 	proxy.Question // not changed while it is being asked
+	key            questionKey
 	done           []func(proxy.Answer)
 	until          time.Time // when the last of the connections goes on without an answer
 }
@@ -111,7 +112,7 @@ type question struct {
 // New reads the files that the configuration names.
 func New(o Options) (*Registry, error) {
 	r := &Registry{
-		config: o.Config, tables: o.Tables, name: o.Name, sender: newSender(o), alarm: o.Alarm, open: map[fsm.DeviceKey]*question{},
+		config: o.Config, tables: o.Tables, name: o.Name, sender: newSender(o), alarm: o.Alarm, open: map[questionKey]*question{},
 		epoch: strconv.FormatInt(time.Now().UnixMicro(), 36),
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: "turnout", Name: "registry_requests_total", Help: "Questions for the registry of the policy ask, by result.",

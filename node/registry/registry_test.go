@@ -123,13 +123,16 @@ func TestAnswers(t *testing.T) {
 		if got := w.ask(key); got != want.answer {
 			t.Errorf("%s: answer %+v, want %+v", key, got, want.answer)
 		}
-		policy := w.tables.Topology().Settings.Unknown
-		got, kept := w.Known(policy, fsm.DeviceKey(key))
+		q := w.question(key)
+		got, kept := w.Known(q)
 		if kept != want.kept || kept && got != want.answer {
 			t.Errorf("%s: known %v, %+v", key, kept, got)
 		}
-		policy.URL += "/other"
-		if _, known := w.Known(policy, fsm.DeviceKey(key)); known {
+		if got := w.Recall(proxy.Question{Policy: q.Policy, Key: q.Key}); kept && got != want.answer {
+			t.Errorf("%s: recalled %+v", key, got)
+		}
+		q.Policy.URL += "/other"
+		if _, known := w.Known(q); known {
 			t.Errorf("%s: another registry is taken to have said this", key)
 		}
 	}
@@ -138,24 +141,24 @@ func TestAnswers(t *testing.T) {
 // TestAnswersAreBounded keeps answers for a while, those with a cluster for the longest time, and not without limit.
 func TestAnswersAreBounded(t *testing.T) {
 	var k answers
-	p := fsm.Policy{Kind: fsm.PolicyAsk, URL: "http://r"}
+	key := func(device string) questionKey { return questionKey{"http://r", request{Device: device}} }
 	now := time.Unix(1000, 0)
-	k.add(now, &p, "placed", proxy.Answer{Cluster: "east"})
-	k.add(now, &p, "refused", proxy.Answer{Refusal: route.RegistryRefused})
+	k.add(now, key("placed"), proxy.Answer{Cluster: "east"})
+	k.add(now, key("refused"), proxy.Answer{Refusal: route.RegistryRefused})
 	now = now.Add(keepRefused)
-	if _, ok := k.get(now, &p, "refused"); ok {
+	if _, ok := k.get(now, key("refused")); ok {
 		t.Error("a refusal is kept for too long")
 	}
-	if _, ok := k.get(now, &p, "placed"); !ok {
+	if _, ok := k.get(now, key("placed")); !ok {
 		t.Error("a cluster is forgotten with the refusals")
 	}
 	for i := range 3 * maxKept {
-		k.add(now, &p, fsm.DeviceKey(fmt.Sprint(i)), proxy.Answer{Cluster: "east"})
+		k.add(now, key(fmt.Sprint(i)), proxy.Answer{Cluster: "east"})
 	}
 	if n := len(k.kept[0]) + len(k.kept[1]); n > 2*maxKept {
 		t.Errorf("%d answers are kept", n)
 	}
-	if _, ok := k.get(now, &p, fsm.DeviceKey(fmt.Sprint(3*maxKept-1))); !ok {
+	if _, ok := k.get(now, key(fmt.Sprint(3*maxKept-1))); !ok {
 		t.Error("the last answer is not known")
 	}
 }
@@ -266,5 +269,46 @@ func TestWithoutSecret(t *testing.T) {
 	}
 	if _, err := New(Options{Config: Config{SecretFile: "/missing", MaxRequests: 1}, Tables: w.tables.Tables}); err == nil || !strings.Contains(err.Error(), "registry.secret_file") {
 		t.Errorf("a missing file gives %v", err)
+	}
+}
+
+// Two connections with one key share neither a request nor a cached answer if the registry can tell them apart.
+func TestAnswersBelongToTheirQuestion(t *testing.T) {
+	for name, change := range map[string]func(*proxy.Question){
+		"client ID":   func(q *proxy.Question) { q.ClientID = "other" },
+		"user name":   func(q *proxy.Question) { q.Username = "bob" },
+		"certificate": func(q *proxy.Question) { q.CommonName = "other" },
+		"server name": func(q *proxy.Question) { q.ServerName = "other" },
+		"listener":    func(q *proxy.Question) { q.Listener = "other" },
+		"source":      func(q *proxy.Question) { q.Source = q.Source.Next() },
+		"protocol":    func(q *proxy.Question) { q.Protocol = mqtt.V311 },
+	} {
+		goOn := make(chan struct{})
+		w := newWorld(t, nil, func(r request) (int, string) {
+			<-goOn
+			if r == (request{"a", "a", "ana", "", "", "mqtt", "10.0.0.9", "5.0", "gw-1"}) {
+				return http.StatusOK, `{"cluster": "east"}`
+			}
+			return http.StatusOK, `{"refuse": true}`
+		})
+		own, other := w.question("a"), w.question("a")
+		change(&other)
+		first, second := w.start(other), w.start(own)
+		close(goOn)
+		refused, placed := <-first, <-second
+		if refused.Refusal != route.RegistryRefused || placed.Cluster != "east" {
+			t.Errorf("%s: answers %+v and %+v", name, refused, placed)
+		}
+		for q, want := range map[*proxy.Question]proxy.Answer{&own: placed, &other: refused} {
+			if got, _ := w.Known(*q); got != want {
+				t.Errorf("%s: cached %+v, want %+v", name, got, want)
+			}
+		}
+		if a := w.Recall(other); a != refused {
+			t.Errorf("%s: recalled %+v", name, a)
+		}
+		if a := w.Recall(proxy.Question{Policy: own.Policy, Key: "a"}); a != (proxy.Answer{}) {
+			t.Errorf("%s: the key alone recalls %+v", name, a)
+		}
 	}
 }

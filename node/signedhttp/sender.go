@@ -61,6 +61,8 @@ func (s *Sender) Post(ctx context.Context, address, id string, body []byte) (Res
 	r.Header.Set("Webhook-Id", id)
 	r.Header.Set("Webhook-Timestamp", now)
 	r.Header.Set("Webhook-Signature", "v1,"+base64.StdEncoding.EncodeToString(mac.Sum(nil)))
+	// With this key net/http retries if the server has closed an idle connection. A nil value is not sent.
+	r.Header["Idempotency-Key"] = nil
 	resp, err := files.transport.RoundTrip(r)
 	if err != nil {
 		return Response{}, err
