@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -67,16 +68,25 @@ type ListenerConfig struct {
 	ProxyProtocol string `yaml:"proxy_protocol"`
 	// Trusted are the networks in CIDR form that may send a PROXY header.
 	Trusted []string `yaml:"trusted"`
-	// ConnectsPerSource bounds the CONNECTs per second of one source address. It needs ProxyRequire, because without PROXY headers all devices behind
+	// ConnectsPerSource bounds the CONNECTs per second of one source address. It needs ProxyRequire or Forwarded, because otherwise all devices behind
 	// a load balancer have the same address. 0: no limit.
 	ConnectsPerSource int `yaml:"connects_per_source"`
 	// NewDevicesPerSource bounds the new devices per second that are recorded from one source address; more are served, but not recorded. It needs
-	// ProxyRequire too. 0: no limit.
+	// one of them too. 0: no limit.
 	NewDevicesPerSource int `yaml:"new_devices_per_source"`
 	// WebSocketPath makes this a listener for MQTT over WebSocket at this HTTP path; empty: MQTT over TCP.
 	WebSocketPath string `yaml:"websocket_path"`
 	// WebSocketOrigins are the web origins that may connect, such as "https://console.example.com"; empty, or "*": all.
 	WebSocketOrigins []string `yaml:"websocket_origins"`
+	// Forwarded names the HTTP proxies in front of a WebSocket listener; nil: none.
+	Forwarded *ForwardedConfig `yaml:"forwarded"`
+}
+
+// ForwardedConfig says who may state a device's address in an HTTP header. It is separate from Trusted, because a TCP
+// load balancer passes forged headers on.
+type ForwardedConfig struct {
+	Header string   `yaml:"header"` // such as X-Forwarded-For
+	From   []string `yaml:"from"`   // networks of the proxies, in CIDR form
 }
 
 // TLSConfig is the TLS of a listener.
@@ -214,14 +224,14 @@ func (l *ListenerConfig) validate() error {
 	if l.ConnectsPerSource < 0 || l.ConnectsPerSource > 1_000_000 {
 		return fmt.Errorf("connects_per_source: must be 0 to 1000000")
 	}
-	if l.ConnectsPerSource > 0 && l.ProxyProtocol != ProxyRequire {
-		return fmt.Errorf("connects_per_source: only with proxy_protocol %q", ProxyRequire)
+	if l.ConnectsPerSource > 0 && l.ProxyProtocol != ProxyRequire && l.Forwarded == nil {
+		return fmt.Errorf("connects_per_source: only with proxy_protocol %q or forwarded", ProxyRequire)
 	}
 	if l.NewDevicesPerSource < 0 || l.NewDevicesPerSource > 1_000_000 {
 		return fmt.Errorf("new_devices_per_source: must be 0 to 1000000")
 	}
-	if l.NewDevicesPerSource > 0 && l.ProxyProtocol != ProxyRequire {
-		return fmt.Errorf("new_devices_per_source: only with proxy_protocol %q", ProxyRequire)
+	if l.NewDevicesPerSource > 0 && l.ProxyProtocol != ProxyRequire && l.Forwarded == nil {
+		return fmt.Errorf("new_devices_per_source: only with proxy_protocol %q or forwarded", ProxyRequire)
 	}
 	switch l.ProxyProtocol {
 	case "", ProxyOff:
@@ -235,16 +245,34 @@ func (l *ListenerConfig) validate() error {
 	default:
 		return fmt.Errorf("proxy_protocol: must be %q, %q or %q", ProxyOff, ProxyAccept, ProxyRequire)
 	}
-	_, err := l.trusted()
+	if _, err := parseNetworks("trusted", l.Trusted); err != nil || l.Forwarded == nil {
+		return err
+	}
+	switch f := l.Forwarded; {
+	case l.WebSocketPath == "":
+		return fmt.Errorf("forwarded: only with websocket_path")
+	case !headerName.MatchString(f.Header):
+		return fmt.Errorf("forwarded.header: must be the name of one HTTP header, such as X-Forwarded-For")
+	case len(f.From) == 0 || len(f.From) > 256:
+		return fmt.Errorf("forwarded.from: must be the 1 to 256 networks of the HTTP proxies")
+	}
+	_, err := parseNetworks("forwarded.from", l.Forwarded.From)
 	return err
 }
 
-func (l *ListenerConfig) trusted() ([]netip.Prefix, error) {
-	var list []netip.Prefix
-	for i, s := range l.Trusted {
+var headerName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
+
+type networks []netip.Prefix
+
+func (n networks) contains(a netip.Addr) bool {
+	return slices.ContainsFunc(n, func(p netip.Prefix) bool { return p.Contains(a.Unmap()) })
+}
+
+func parseNetworks(field string, cidrs []string) (list networks, _ error) {
+	for i, s := range cidrs {
 		p, err := netip.ParsePrefix(s)
 		if err != nil {
-			return nil, fmt.Errorf("trusted[%d]: must be a network such as 10.0.0.0/8", i)
+			return nil, fmt.Errorf("%s[%d]: must be a network such as 10.0.0.0/8", field, i)
 		}
 		list = append(list, p.Masked())
 	}

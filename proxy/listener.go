@@ -24,7 +24,8 @@ type listener struct {
 	address atomic.Pointer[netip.AddrPort] // of ln; nil until it is known
 	tls     *listenertls.Server            // nil: plain
 	upgrade websocket.Options
-	trusted []netip.Prefix
+	trusted networks // may send a PROXY header
+	proxies networks // may send the header of cfg.Forwarded
 	results map[result]prometheus.Counter
 	errors  prometheus.Counter
 	// tlsFailures is nil for a plain listener.
@@ -38,11 +39,12 @@ func newListener(cfg ListenerConfig, number int, g *Gateway) (*listener, error) 
 		cfg: cfg, number: uint8(number), results: g.metrics.listenerMetrics(cfg.Name), errors: g.metrics.accepting.WithLabelValues(cfg.Name),
 		upgrade: websocket.Options{Path: cfg.WebSocketPath, Origins: cfg.WebSocketOrigins, GoingAway: g.leaving.Load},
 	}
-	var err error
-	if l.trusted, err = cfg.trusted(); err != nil {
-		return nil, err
+	l.trusted, _ = parseNetworks("trusted", cfg.Trusted) // both are validated
+	if cfg.Forwarded != nil {
+		l.proxies, _ = parseNetworks("forwarded.from", cfg.Forwarded.From)
 	}
 	if cfg.TLS != nil {
+		var err error
 		if l.tls, err = listenertls.Load(*cfg.TLS); err != nil {
 			return nil, err
 		}
@@ -77,17 +79,6 @@ func (l *listener) close() {
 	if l.ln != nil {
 		_ = l.ln.Close()
 	}
-}
-
-// trusts reports whether a source may send a PROXY header.
-func (l *listener) trusts(a netip.Addr) bool {
-	ip := a.Unmap()
-	for _, p := range l.trusted {
-		if p.Contains(ip) {
-			return true
-		}
-	}
-	return false
 }
 
 // destination returns the address that devices connect to; not valid while it is unknown.

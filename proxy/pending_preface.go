@@ -11,7 +11,7 @@ import (
 
 // expectProxyHeader reads the PROXY header if this source may send one.
 func (p *pendingConn) expectProxyHeader() {
-	if !p.listener.trusts(p.deviceAddr().Addr()) {
+	if !p.listener.trusted.contains(p.deviceAddr().Addr()) {
 		if p.listener.cfg.ProxyProtocol == ProxyRequire {
 			p.finish(resultProxyHeader)
 			return
@@ -96,6 +96,9 @@ func (p *pendingConn) readUpgrade() {
 		response, consumed, err := websocket.Upgrade(b, &p.listener.upgrade)
 		if errors.Is(err, event.ErrAgain) {
 			return false
+		}
+		if f := p.listener.cfg.Forwarded; f != nil {
+			p.remote = websocket.ForwardedFor(b, f.Header, p.remote, p.listener.proxies.contains)
 		}
 		var refused *websocket.Refused
 		switch {
