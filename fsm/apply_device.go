@@ -1,7 +1,5 @@
 package fsm
 
-import "slices"
-
 // refuseItem is a refusal about one element of a batch.
 func refuseItem(i int, code Code, field, message string) Result {
 	return Result{Code: code, Field: field, Item: i, Message: message}
@@ -121,82 +119,4 @@ func (t *Tables) applyRemoveDevices(c *RemoveDevices, tally *deviceTally) Result
 		t.devices.remove(key)
 	}
 	return Result{}
-}
-
-func (t *Tables) applyBind(index uint64, c *Bind) Result {
-	topo := t.topo.Load()
-	// Entries from before the first level was in force are judged as they were then, or tables that begin with them would differ from the others'.
-	revokes := topo.Features >= FeaturesFirst && topo.Settings.Unknown.Kind == PolicyRefuse && !c.ByRule
-	var res Result
-	var hashes [warmGroup]uint64
-	for group := range slices.Chunk(c.Bindings, warmGroup) {
-		for i := range group {
-			hashes[i] = t.devices.key.of(bytesOf(group[i].Key))
-		}
-		t.devices.warm(hashes[:len(group)])
-		for i := range group {
-			t.bind(index, topo, revokes, c.ByRule, &group[i], hashes[i], &res)
-		}
-	}
-	return res
-}
-
-// bind applies one binding and counts what became of it. h is the hash of its key.
-func (t *Tables) bind(index uint64, topo *Topology, revokes, byRule bool, b *Binding, h uint64, res *Result) {
-	cluster := topo.ClusterByID(b.Cluster)
-	if cluster == nil || !b.Key.Valid() {
-		res.Bind.Stale++
-		return
-	}
-	node, member := cluster.Node(b.Node)
-	if !member {
-		res.Bind.Stale++
-		return
-	}
-	l := t.devices.locate(h, b.Key)
-	r := l.row
-	if byRule && r.pin == 0 && r.origin() != OriginAssigned && r.binding != b.Node && !node.Leaving() {
-		r.binding = 0 // the rule counts more than what was recorded earlier
-		if r.cluster != b.Cluster {
-			r.cluster = 0
-		}
-	}
-	if r.flags&flagBlocked != 0 || r.cluster != 0 && r.cluster != b.Cluster {
-		res.Bind.Stale++
-		return
-	}
-	if old, member := cluster.Node(r.binding); member && (!old.Leaving() || node.Leaving()) {
-		res.Bind.Kept++
-		return
-	}
-	if node.Leaving() { // since the device connected
-		res.Bind.Stale++
-		return
-	}
-	if r.cluster == 0 && revokes { // its record was removed while this was on its way
-		res.Bind.Stale++
-		return
-	}
-	if r.cluster == 0 && cluster.Spec.MaxDevices > 0 && t.devices.counts.of(b.Cluster) >= int(cluster.Spec.MaxDevices) {
-		res.Full++
-		return
-	}
-	switch {
-	case l.at < 0:
-		res.Bind.Created++
-	case l.row.binding != 0:
-		res.Bind.Replaced++
-	default:
-		res.Bind.Bound++
-	}
-	if r.cluster == 0 {
-		r.cluster = b.Cluster
-		r.setOrigin(OriginPlaced)
-	}
-	if r.moved.By != 0 {
-		t.bindMoved(&r, l.row.cluster)
-	}
-	r.binding, r.version = b.Node, index
-	r.setSeen(topo.Day)
-	t.devices.write(l, b.Key, r)
 }

@@ -12,15 +12,17 @@ import (
 // The heads of CBOR (RFC 8949 section 3) that a Bind consists of.
 const (
 	cborUint  = 0
+	cborBytes = 2
 	cborText  = 3
 	cborArray = 4
 
-	cborOneEntry = 0xa1 // a map of one entry
-	cborTriple   = 0x83 // an array of three
+	cborOneEntry   = 0xa1 // a map of one entry
+	cborTwoEntries = 0xa2
+	cborTriple     = 0x83 // an array of three
 )
 
-// bindKey is the number of Bind.Bindings.
-const bindKey = 1
+// The numbers of Bind.Bindings and Bind.Tenants.
+const bindKey, tenantsKey = 1, 3
 
 // bindingBytes is what a binding takes at least: four heads and no key.
 const bindingBytes = 4
@@ -58,7 +60,7 @@ func cutHead(b []byte, major byte) (v uint32, rest []byte, ok bool) {
 
 // encodeBind is Encode for a Bind that is valid.
 func encodeBind(c *Bind) ([]byte, error) {
-	size := envelopeBytes + 2 + 5
+	size := envelopeBytes + 2 + 5 + 1 + 5 + len(c.Tenants)
 	for i := range c.Bindings {
 		size += 1 + 3 + len(c.Bindings[i].Key) + 5 + 5
 	}
@@ -72,6 +74,10 @@ func encodeBind(c *Bind) ([]byte, error) {
 		entry = appendHead(entry, cborUint, uint32(b.Cluster))
 		entry = appendHead(entry, cborUint, uint32(b.Node))
 	}
+	if len(c.Tenants) > 0 {
+		entry[envelopeBytes] = cborTwoEntries
+		entry = append(appendHead(append(entry, tenantsKey), cborBytes, uint32(len(c.Tenants))), c.Tenants...)
+	}
 	if len(entry) > MaxCommandBytes {
 		return nil, NewError(CodeInvalid, "", "command of %d bytes exceeds %d", len(entry), MaxCommandBytes)
 	}
@@ -80,7 +86,7 @@ func encodeBind(c *Bind) ([]byte, error) {
 
 // decodeBind reads the body of a Bind. The keys are in the body's memory. ok is false for what decMode has to judge.
 func decodeBind(body []byte) (c *Bind, ok bool) {
-	if len(body) < 2 || body[0] != cborOneEntry || body[1] != bindKey {
+	if len(body) < 2 || body[0] != cborOneEntry && body[0] != cborTwoEntries || body[1] != bindKey {
 		return nil, false
 	}
 	n, rest, ok := cutHead(body[2:], cborArray)
@@ -105,5 +111,12 @@ func decodeBind(body []byte) (c *Bind, ok bool) {
 		}
 		c.Bindings[i] = Binding{Key: DeviceKey(key), Cluster: ClusterID(cluster), Node: NodeID(node)}
 	}
-	return c, len(rest) == 0
+	if body[0] == cborOneEntry {
+		return c, len(rest) == 0
+	}
+	if len(rest) == 0 || rest[0] != tenantsKey {
+		return nil, false
+	}
+	n, c.Tenants, ok = cutHead(rest[1:], cborBytes)
+	return c, ok && int64(n) == int64(len(c.Tenants))
 }

@@ -26,6 +26,11 @@ func someBind(rng *rand.Rand, most int) *Bind {
 			Key: DeviceKey(key), Cluster: ClusterID(numbers[rng.IntN(len(numbers))]), Node: NodeID(numbers[rng.IntN(len(numbers))]),
 		})
 	}
+	if rng.IntN(2) == 0 {
+		for range tenantBytes * len(c.Bindings) {
+			c.Tenants = append(c.Tenants, byte(rng.Uint32()))
+		}
+	}
 	return c
 }
 
@@ -46,7 +51,7 @@ func TestBindCodec(t *testing.T) {
 			t.Fatalf("%d bindings are encoded in other bytes", len(c.Bindings))
 		}
 		got, ok := decodeBind(body)
-		if !ok || !slices.Equal(got.Bindings, c.Bindings) {
+		if !ok || !slices.Equal(got.Bindings, c.Bindings) || !slices.Equal(got.Tenants, c.Tenants) {
 			t.Fatalf("%d bindings come back as others, %v", len(c.Bindings), ok)
 		}
 	}
@@ -63,7 +68,7 @@ func sameBind(t *testing.T, body []byte) (taken bool) {
 	if err := decMode.Unmarshal(body, &want); err != nil {
 		t.Fatalf("%x is taken for a Bind: %v", body, err)
 	}
-	if !slices.Equal(got.Bindings, want.Bindings) {
+	if !slices.Equal(got.Bindings, want.Bindings) || !slices.Equal(got.Tenants, want.Tenants) {
 		t.Fatalf("%x is read as %+v, not %+v", body, got.Bindings, want.Bindings)
 	}
 	return true

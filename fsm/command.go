@@ -145,9 +145,14 @@ type Bind struct {
 	// ByRule is for devices that a routing rule led to their node. It moves a device that the policy or a rule placed elsewhere, and makes records where
 	// unknown devices are refused. It never touches what an operator assigned or pinned.
 	ByRule bool `cbor:"2,keyasint,omitempty"`
+	// Tenants is empty, or has the bytes of one [Tenant] for each binding. A binding changes only its tenant's home.
+	Tenants []byte `cbor:"3,keyasint,omitempty"`
 }
 
 func (c *Bind) features() Features {
+	if len(c.Tenants) > 0 {
+		return FeaturesFourth
+	}
 	if c.ByRule {
 		return FeaturesSecond
 	}

@@ -16,6 +16,8 @@ type row struct {
 	seen    Day  // with flagSeen only
 	version uint64
 	moved   MoveMark // with flagMoved only
+	tenant  Tenant
+	others  OtherHomes
 }
 
 // The flags of a row; the two lowest bits are the Origin, those of flagEnforce the CloseMode. flagSeen says that seen is not zero, flagMoved that there is a
@@ -62,15 +64,15 @@ func (r row) device(key DeviceKey) Device {
 	return Device{
 		Key: key, Cluster: r.cluster, Origin: r.origin(), Pin: r.pin, PinStrict: r.flags&flagPinStrict != 0,
 		Binding: r.binding, Blocked: r.flags&flagBlocked != 0, Version: r.version,
-		Enforce: r.enforce(), Pace: r.pace, Seen: r.seen, Moved: r.moved,
+		Enforce: r.enforce(), Pace: r.pace, Seen: r.seen, Moved: r.moved, Tenant: r.tenant, Others: r.others,
 	}
 }
 
 // rowBytes is the fixed part of a device record in snapshots and checksums. A byte of pace follows it in a row with an enforce, two of seen in one with
-// flagSeen, a MoveMark in one with flagMoved, so a row without is what it was before there were such, checksum included.
+// flagSeen, a MoveMark in one with flagMoved, and its tenants if it has any, so a row without is what it was before there were such, checksum included.
 const (
 	rowBytes = 4 + 4 + 4 + 1 + 8
-	rowMore  = 1 + 2 + markBytes
+	rowMore  = 1 + 2 + markBytes + tenantsHead // without other homes, which are rare
 )
 
 func (r row) append(dst []byte) []byte {
@@ -87,6 +89,9 @@ func (r row) append(dst []byte) []byte {
 	}
 	if r.flags&flagMoved != 0 {
 		dst = r.moved.append(dst)
+	}
+	if r.hasTenants() {
+		dst = r.appendTenants(dst)
 	}
 	return dst
 }

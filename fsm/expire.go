@@ -114,7 +114,7 @@ func (t *Tables) applySeen(c *Seen) Result {
 	var res Result
 	for _, key := range c.Keys {
 		r, ok := t.devices.get(key)
-		if !ok || r.binding == 0 || r.seen == today {
+		if !ok || r.binding == 0 && r.others == "" || r.seen == today {
 			continue
 		}
 		r.setSeen(today) // and no new version: an operator's conditional write must not fail because the device is alive

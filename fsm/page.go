@@ -171,9 +171,16 @@ func newPage(gen uint64, depth uint8, n, live, size int) page {
 }
 
 // A record: the row's flags, the key's length times two, plus one with a pin, the key, and the numbers of the row as varints, those that are
-// always 0 left out. A device with cluster, binding and a key of 24 bytes takes 31 to 35 bytes.
+// always 0 left out. A device with cluster, binding and a key of 24 bytes takes 31 to 35 bytes without its tenant.
 
-// maxRecord bounds a record of a valid key.
+// The two lowest bits of a record's cluster number say how its tenants follow at the end.
+const (
+	shortTenant = 0b01 // one that no rule matched, without the rule
+	longTenants = 0b10 // as in a snapshot
+	tenantShift = 2
+)
+
+// maxRecord bounds a record of a valid key without other homes.
 const maxRecord = 1 + 2 + MaxKeyBytes + 3*binary.MaxVarintLen32 + binary.MaxVarintLen64 + rowMore + 3*binary.MaxVarintLen32
 
 func appendRecord(dst []byte, key DeviceKey, r row) []byte {
@@ -183,7 +190,13 @@ func appendRecord(dst []byte, key DeviceKey, r row) []byte {
 	}
 	dst = binary.AppendUvarint(append(dst, r.flags), head)
 	dst = append(dst, key...)
-	dst = binary.AppendUvarint(dst, uint64(r.cluster))
+	var form uint64
+	if r.others != "" || r.tenant.RuleHash() != 0 {
+		form = longTenants
+	} else if r.tenant.Known() {
+		form = shortTenant
+	}
+	dst = binary.AppendUvarint(dst, uint64(r.cluster)<<tenantShift|form)
 	dst = binary.AppendUvarint(dst, uint64(r.binding))
 	if r.pin != 0 {
 		dst = binary.AppendUvarint(dst, uint64(r.pin))
@@ -200,6 +213,12 @@ func appendRecord(dst []byte, key DeviceKey, r row) []byte {
 		dst = binary.AppendUvarint(dst, uint64(r.moved.By))
 		dst = binary.AppendUvarint(dst, uint64(r.moved.Cluster))
 		dst = binary.AppendUvarint(dst, uint64(r.moved.Node))
+	}
+	switch form {
+	case shortTenant:
+		dst = append(dst, r.tenant[:tenantRule]...)
+	case longTenants:
+		dst = r.appendTenants(dst)
 	}
 	return dst
 }
@@ -228,7 +247,8 @@ func recordRow(b []byte) (r row, size int) {
 		return v
 	}
 	r.flags = b[0]
-	r.cluster, r.binding = ClusterID(next()), NodeID(next())
+	form := b[at]
+	r.cluster, r.binding = ClusterID(next()>>tenantShift), NodeID(next())
 	if pinned {
 		r.pin = NodeID(next())
 	}
@@ -246,6 +266,11 @@ func recordRow(b []byte) (r row, size int) {
 		at++
 		r.moved.By, r.moved.Cluster, r.moved.Node = MoveID(next()), ClusterID(next()), NodeID(next())
 	}
+	if form&shortTenant != 0 {
+		at += copy(r.tenant[:tenantRule], b[at:])
+	} else if form&longTenants != 0 {
+		at += r.readTenants(b[at:])
+	}
 	return r, at
 }
 
@@ -253,7 +278,7 @@ func recordRow(b []byte) (r row, size int) {
 func recordSize(b []byte) int {
 	length, at, pinned := recordHead(b)
 	at += length
-	numbers := 3
+	form, numbers := b[at], 3
 	if pinned {
 		numbers++
 	}
@@ -266,6 +291,11 @@ func recordSize(b []byte) int {
 	}
 	if b[0]&flagMoved != 0 {
 		at = skipNumbers(b, at+1, 3)
+	}
+	if form&shortTenant != 0 {
+		at += tenantRule
+	} else if form&longTenants != 0 {
+		at += tenantsSize(b[at:])
 	}
 	return at
 }

@@ -52,6 +52,9 @@ func (p *pinned) renumber(onto *Topology, index uint64) error {
 	p.topo = topo
 	p.devices.rewrite(func(r row) row {
 		r.cluster, r.pin, r.binding, r.version = cluster(r.cluster), node(r.pin), node(r.binding), index
+		for i, h := range r.others.All() {
+			r.others = r.others.with(i, TenantHome{h.Tenant, cluster(h.Cluster), node(h.Node)})
+		}
 		return r
 	})
 	return nil

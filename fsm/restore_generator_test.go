@@ -253,6 +253,13 @@ func (o operator) makeBind() Command {
 		c := o.pickCluster()
 		bind.Bindings = append(bind.Bindings, Binding{Key: key, Cluster: c.ID, Node: o.pickNode(c).ID})
 	}
+	if !o.oneIn(3) {
+		for range bind.Bindings {
+			facts := TenantFacts{Listener: orZero(o, "a", "b"), Username: orZero(o, "ana"), Rule: orZero(o, o.pickRuleName())}
+			tenant := facts.Tenant(nil)
+			bind.Tenants = append(bind.Tenants, tenant[:]...)
+		}
+	}
 	return bind
 }
 

@@ -178,6 +178,11 @@ func (s *routingState) renumber(onto *Topology, index uint64) {
 			v.SetUint(v.Uint() + uint64(onto.lastCluster))
 		case v.Type() == reflect.TypeFor[NodeID]():
 			v.SetUint(v.Uint() + uint64(onto.lastNode))
+		case v.Type() == reflect.TypeFor[OtherHomes]():
+			for i, home := range OtherHomes(v.String()).All() {
+				visit("", reflect.ValueOf(&home).Elem())
+				v.SetString(string(OtherHomes(v.String()).with(i, home)))
+			}
 		case name == "Version", name == "NodesVersion":
 			v.SetUint(index)
 		case v.Kind() == reflect.Slice:

@@ -18,8 +18,11 @@ import (
 // A snapshot is eight bytes of magic with the format's number, then a zstd stream (RFC 8878, with its own checksum) of parts and
 // rows. A part is a length of four bytes, big endian, and as much CBOR: the header, the head of the topology, each cluster, each
 // gateway. A row is a device record: key length as uvarint, fixed fields, a byte of pace where the flags hold an enforce, two bytes of seen where they
-// say so, a mark of a move where they say so, key. A zero ends the rows. The history of changes follows, one part for each, if there is one, and then the moves in the same way; nothing follows that. The header carries the checksum that the restored tables must come to.
+// say so, a mark of a move where they say so, tenants where the key length has withTenants, key. A zero ends the rows. The history of changes follows, one part for each, if there is one, and then the moves in the same way; nothing follows that. The header carries the checksum that the restored tables must come to.
 var snapshotMagic = [8]byte{'T', 'R', 'N', 'S', 'N', 'A', 'P', snapshotFormat}
+
+// withTenants is a bit in the key length of a row, whose flags are all taken. It is above MaxKeyBytes.
+const withTenants = 1 << 9
 
 // The formats that are read.
 const (
@@ -144,7 +147,11 @@ func (p *pinned) writeRows(b *bufio.Writer) error {
 			record := s.page.record(it.at)
 			r, _ := recordRow(record)
 			key := recordKey(record)
-			buf = append(r.append(binary.AppendUvarint(buf[:0], uint64(len(key)))), key...)
+			head := uint64(len(key))
+			if r.hasTenants() {
+				head |= withTenants
+			}
+			buf = append(r.append(binary.AppendUvarint(buf[:0], head)), key...)
 			if _, err := b.Write(buf); err != nil {
 				return err
 			}
@@ -269,7 +276,8 @@ func (p *pinned) readRows(b *bufio.Reader, most int, counter *rowCounter) error 
 		if n == 0 {
 			return nil
 		}
-		if n > MaxKeyBytes {
+		hasTenants := n&withTenants != 0
+		if n &^= withTenants; n == 0 || n > MaxKeyBytes {
 			return NewError(CodeInvalid, "", "device key of %d bytes", n)
 		}
 		if p.devices.len() >= most {
@@ -300,6 +308,16 @@ func (p *pinned) readRows(b *bufio.Reader, most int, counter *rowCounter) error 
 			}
 			r.moved = markFrom(&mark)
 		}
+		if hasTenants {
+			tenants, err := b.Peek(tenantsHead)
+			if err == nil {
+				tenants, err = b.Peek(tenantsSize(tenants))
+			}
+			if err != nil {
+				return err
+			}
+			_, _ = b.Discard(r.readTenants(tenants)) // these bytes are in the buffer
+		}
 		if _, err := io.ReadFull(b, key[:n]); err != nil {
 			return err
 		}
@@ -317,7 +335,7 @@ func (p *pinned) readRows(b *bufio.Reader, most int, counter *rowCounter) error 
 // fits reports whether a row refers to what is there or, as far as nodes go, was there.
 func (p *pinned) fits(r row) bool {
 	known := r.cluster == 0 || p.topo.byID[r.cluster] != nil
-	return known && r.pin <= p.topo.lastNode && r.binding <= p.topo.lastNode && r.version <= p.index &&
+	return known && r.pin <= p.topo.lastNode && r.binding <= p.topo.lastNode && r.version <= p.index && p.topo.fitsTenants(r) &&
 		r.moved.fits(r.flags, p.topo) && (r.flags&flagSeen != 0) == (r.seen != 0) && r.origin() <= OriginPlaced && r.pace <= maxPace
 }
 

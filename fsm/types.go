@@ -301,6 +301,9 @@ type Device struct {
 	Version uint64 // Raft index of the last change; being seen is none
 	// Moved says which move brought the device here. It is zero after any other change of the record by an operator.
 	Moved MoveMark
+	// Tenant describes the connection that was placed here, and Others has further tenants. See [Topology.Narrow].
+	Tenant Tenant
+	Others OtherHomes
 }
 
 var clusterNamePattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)

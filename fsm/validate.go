@@ -165,6 +165,9 @@ func (c *Bind) Validate() error {
 	if len(c.Bindings) == 0 || len(c.Bindings) > MaxBatch {
 		return invalid("bindings", "1 to %d in one batch", MaxBatch)
 	}
+	if n := len(c.Tenants); n != 0 && n != tenantBytes*len(c.Bindings) {
+		return invalid("tenants", "must be empty or have %d bytes for each binding", tenantBytes)
+	}
 	for i := range c.Bindings {
 		if !c.Bindings[i].Key.Valid() {
 			return invalidKey(i)

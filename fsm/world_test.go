@@ -196,6 +196,12 @@ func slowSum(tb testing.TB, t *Tables) (sum uint64, rows map[ClusterID]int) {
 		} else if m != (MoveMark{}) {
 			tb.Fatalf("device %q has the mark of no move", d.Key)
 		}
+		if d.Tenant != (Tenant{}) || d.Others != "" {
+			fields = append(fields, d.Tenant, uint8(d.Others.Len()))
+			for _, home := range d.Others.All() {
+				fields = append(fields, home)
+			}
+		}
 		for _, v := range append(fields, []byte(d.Key)) {
 			if err := binary.Write(&b, binary.BigEndian, v); err != nil {
 				tb.Fatal(err)
