@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"net/netip"
 	"os"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/cause"
+	"github.com/turnout-mqtt/turnout/proxy/dial"
 	"github.com/turnout-mqtt/turnout/proxy/event"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
@@ -33,6 +35,9 @@ const maxAnswerBytes = 64 << 10
 
 // attempt is one attempt at a broker node.
 type attempt struct {
+	race     *dial.Race     // while the addresses of a name are dialed; conn is nil meanwhile
+	resolved netip.AddrPort // the address that won the race
+
 	conn      *event.Conn // nil until the dial begins
 	node      *fsm.Node   // nil: there is no attempt
 	dialing   bool        // Retries.EndDial is due
@@ -156,6 +161,9 @@ func (p *pendingConn) reportAttempt(outcome string) {
 // that is slow.
 func (p *pendingConn) nodeWasSilent() bool {
 	u := &p.attempt
+	if u.race != nil {
+		return u.race.SilentFor(p.g.cfg.DialTimeout / 2)
+	}
 	if p.stage != stageAttempt || u.node == nil || u.conn == nil {
 		return false
 	}
@@ -194,9 +202,13 @@ func (p *pendingConn) countAttempt(outcome string) {
 	c.Inc()
 }
 
-// explainFailure keeps and logs why the current attempt failed.
+// explainFailure keeps and logs why the current attempt failed. If the node has other addresses, the next devices
+// try those first.
 func (p *pendingConn) explainFailure(outcome string) {
 	u, cluster := &p.attempt, p.decision.Cluster
+	if u.resolved.IsValid() && !u.aboutDevice && outcome != attemptClosed { // a close may be about the device, too
+		p.g.brokers.Names.Demote(u.node.Address, u.resolved)
+	}
 	found, unknown := p.g.health.RecordCause(u.node.ID, outcome, outcome == attemptClosed, func() cause.Cause {
 		return cause.Node(u.failureError(outcome), u.describeLink(cluster))
 	})
@@ -213,6 +225,8 @@ func (u *attempt) failureError(outcome string) error {
 		return cause.WrongAnswer(u.answer)
 	case u.err != nil:
 		return u.err
+	case u.race != nil:
+		return u.race.Err()
 	case outcome == attemptCannotServe:
 		return cause.ErrCannotServe
 	case outcome == attemptClosed:
@@ -226,6 +240,7 @@ func (u *attempt) failureError(outcome string) error {
 // describeLink describes the connection to the node.
 func (u *attempt) describeLink(c *fsm.Cluster) cause.Link {
 	l := cause.Link{Address: u.node.Address, TLS: c.Spec.TLS != nil, ProxyHeader: c.Spec.ProxyProtocol != fsm.ProxyNone}
+	l.Resolved = u.resolved
 	if l.TLS {
 		l.ServerName = c.Spec.TLS.ServerName
 	}

@@ -5,11 +5,26 @@ import (
 	"io"
 	"net"
 	"testing"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/test/harness/tables"
 )
 
 // BenchmarkConnect is one device after the other: CONNECT, CONNACK, close.
 func BenchmarkConnect(b *testing.B) {
 	w, _ := oneCluster(b, testConfig())
+	benchmarkConnect(b, w)
+}
+
+// BenchmarkConnectByName is the same for a node whose address is a name.
+func BenchmarkConnectByName(b *testing.B) {
+	_, port, _ := net.SplitHostPort(newBroker(b, "w1").addr())
+	tb := tables.New(b, fsm.Policy{Kind: fsm.PolicyCluster, Cluster: "west"})
+	tb.AddCluster("west", 1, tables.Up("w1", "localhost:"+port))
+	benchmarkConnect(b, newTestGateway(b, tb, testConfig()))
+}
+
+func benchmarkConnect(b *testing.B, w *testGateway) {
 	addr := w.gw.Addrs()["mqtt"].String()
 	b.ReportAllocs()
 	i := 0

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/proxy/cause"
+	"github.com/turnout-mqtt/turnout/proxy/dial"
 	"github.com/turnout-mqtt/turnout/proxy/event"
 	"github.com/turnout-mqtt/turnout/proxy/proxyheader"
 )
@@ -62,38 +63,42 @@ func (p *pendingConn) tryNext() {
 	p.unavailable()
 }
 
-// resolveAndDial resolves the address of the node and dials it. It returns false when the attempt has already failed.
+// resolveAndDial begins to connect to the node. It returns false when the attempt has already failed.
 func (p *pendingConn) resolveAndDial() bool {
-	node := p.attempt.node
-	if to, err := netip.ParseAddrPort(node.Address); err == nil {
-		return p.dial(to)
+	address := p.attempt.node.Address
+	to, literal := dial.Literal(address)
+	if !literal {
+		p.attempt.race = p.g.brokers.Names.StartRace(p.ls.loop, address, p.deadlineIn(p.g.cfg.DialTimeout), p)
+		return true
 	}
-	turn, post := p.attempts, p.poster()
-	p.g.brokers.Names.Resolve(node.Address, func(to netip.AddrPort, err error) {
-		post(func() {
-			if p.stage != stageAttempt || p.attempts != turn || p.attempt.conn != nil {
-				return // this attempt was abandoned meanwhile
-			}
-			if err != nil {
-				p.attemptFailed(attemptDial, err)
-				return
-			}
-			if !p.dial(to) {
-				p.tryNext()
-			}
-		})
-	})
-	return true
-}
-
-// dial begins to connect to the node. It returns false when the attempt has already failed.
-func (p *pendingConn) dial(to netip.AddrPort) bool {
 	conn, err := p.ls.dial(to, p)
 	if err != nil {
 		p.attempt.err = err
 		p.abandonAttempt(dialOutcome(err))
 		return false
 	}
+	p.useConnection(conn)
+	return true
+}
+
+// DialAddress implements dial.RaceOwner.
+func (p *pendingConn) DialAddress(to netip.AddrPort, h event.Handler) (*event.Conn, error) {
+	return p.ls.dial(to, h)
+}
+
+// RaceEnded implements dial.RaceOwner.
+func (p *pendingConn) RaceEnded(conn *event.Conn, to netip.AddrPort, err error) {
+	p.attempt.race, p.attempt.resolved = nil, to
+	if err != nil {
+		p.attemptFailed(dialOutcome(err), err)
+		return
+	}
+	conn.SetHandler(p)
+	p.useConnection(conn)
+}
+
+// useConnection gives the attempt its connection, which may still be connecting.
+func (p *pendingConn) useConnection(conn *event.Conn) {
 	p.attempt.conn, p.attempt.lastHeard = conn, p.ls.loop.Now()
 	spec := &p.decision.Cluster.Spec
 	if spec.ProxyProtocol != "" {
@@ -105,7 +110,6 @@ func (p *pendingConn) dial(to netip.AddrPort) bool {
 	if conn.Connected() {
 		p.connected()
 	}
-	return true
 }
 
 // connected is called once for each attempt, when the node has accepted the connection.
@@ -278,6 +282,8 @@ func (p *pendingConn) abandonAttempt(outcome string) {
 	p.reportAttempt(outcome)
 	p.attempt = attempt{}
 	switch {
+	case u.race != nil:
+		u.race.Cancel()
 	case u.conn == nil:
 	case u.sent && u.connected && (u.conn.Held() == 0 || p.stage == stageAuth): // during AUTH, held bytes came after the CONNECT
 		p.ls.disconnect(u.conn)

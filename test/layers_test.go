@@ -45,7 +45,7 @@ var rooms = map[string]room{
 	"proxy/event":        {nil, "ground floor: loops and connections, whatever they carry"},
 	"proxy/relay":        {[]string{"proxy/event", "proxy/mqtt"}, "the relay moves bytes and follows packets; it knows no routes"},
 	"proxy/route":        {[]string{"fsm", "proxy/mqtt"}, "a decision follows from its arguments; sockets, clocks and sessions stay outside"},
-	"proxy/dial":         {[]string{"fsm", "proxy/cause", "proxy/mqtt", "proxy/textfile"}, "it reaches a broker node for anybody; the caller chooses the node"},
+	"proxy/dial":         {[]string{"fsm", "proxy/cause", "proxy/event", "proxy/mqtt", "proxy/textfile"}, "it reaches a broker node for anybody; the caller chooses the node"},
 	"proxy/health":       {[]string{"fsm", "proxy/cause"}, "it judges nodes by attempts and probes that others make"},
 	"proxy/budget":       {[]string{"fsm"}, "limits answer yes or no; what a refused device is told is decided in proxy"},
 	"proxy":              {[]string{"fsm", "proxy/cause", "proxy/dial", "proxy/connlog", "proxy/event", "proxy/health", "proxy/mqtt", "proxy/relay", "proxy/websocket", "proxy/budget", "proxy/listenertls", "proxy/proxyheader", "proxy/route", "proxy/textfile"}, "the entrance decides from tables; how they replicate is not its business"},

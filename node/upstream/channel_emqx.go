@@ -77,7 +77,7 @@ func unreachable(err error) Result {
 	switch {
 	case ClassOf(err) == ClassRefusedAddress:
 		return rejected("channel unreachable: upstream.allow does not allow its address")
-	case errors.Is(err, errNoTLS) && errors.As(err, &e):
+	case (errors.Is(err, errNoTLS) || errors.Is(err, errAllAddresses)) && errors.As(err, &e):
 		return rejected("channel unreachable: " + e.Detail)
 	}
 	return rejected("channel unreachable")

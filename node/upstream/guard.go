@@ -9,13 +9,16 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/turnout-mqtt/turnout/proxy/cause"
+	"github.com/turnout-mqtt/turnout/proxy/dial"
 )
 
 // Config is the part of the configuration file under "upstream".
 type Config struct {
-	// Allow lists the networks (CIDR) that management URLs, channel URLs, the registry and probed nodes may resolve to. Empty allows every unicast
-	// address but loopback, which is allowed only when a listed network contains it. Some addresses are refused whatever is
-	// listed; see [Guard].
+	// Allow lists the networks (CIDR) that management URLs, channel URLs, the registry and probed nodes may resolve to.
+	// Empty allows every unicast address but loopback, which is allowed only when a listed network contains it. Some
+	// addresses are refused whatever is listed; see [Guard].
 	Allow []string `yaml:"allow"`
 }
 
@@ -45,22 +48,26 @@ func (c Config) prefixes() ([]netip.Prefix, error) {
 	return out, nil
 }
 
-// dialTimeout bounds name resolution and connecting together.
-const dialTimeout = 5 * time.Second
+// dialTimeout bounds name resolution and connecting together. It ends just before httpTimeout, whose error would not
+// name the addresses.
+const dialTimeout = httpTimeout - 200*time.Millisecond
 
 // errRefused says that an address is not allowed. It carries no address, so that it can go anywhere.
 var errRefused = errors.New("address refused")
 
-// Guard dials TCP connections on behalf of URLs and addresses that come from outside, so that they cannot be used to reach
-// what only the gateway may reach (server-side request forgery). It judges the resolved address inside the dialer, after
+// errAllAddresses is behind the error for a name whose addresses all failed. That error names only allowed addresses.
+var errAllAddresses = errors.New("no address answers")
+
+// Guard dials TCP connections on behalf of URLs and addresses that come from outside, so that they cannot be used to
+// reach what only the gateway may reach (server-side request forgery). It judges the addresses that it dials, after
 // name resolution and for each connection anew: a name that changes its address later gains nothing.
 //
-// Always refused: unspecified (0.0.0.0/8, ::), multicast, broadcast, link-local (with the metadata service 169.254.169.254)
-// and the metadata services outside of it, fd00:ec2::254 and 100.100.100.200; also when such an IPv4 address, or a loopback one, is
-// wrapped in IPv6 (mapped, NAT64 64:ff9b::/96 of RFC 6052, 6to4 2002::/16 of RFC 3056).
+// Always refused: unspecified (0.0.0.0/8, ::), multicast, broadcast, link-local (with the metadata service
+// 169.254.169.254) and the metadata services outside of it, fd00:ec2::254 and 100.100.100.200; also when such an IPv4
+// address, or a loopback one, is wrapped in IPv6 (mapped, NAT64 64:ff9b::/96 of RFC 6052, 6to4 2002::/16 of RFC 3056).
 type Guard struct {
-	allow    []netip.Prefix
-	resolver *net.Resolver // nil: the system's
+	allow  []netip.Prefix
+	lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
 }
 
 // NewGuard returns a guard for the configuration, or the error of Validate.
@@ -69,7 +76,7 @@ func NewGuard(c Config) (*Guard, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Guard{allow: allow}, nil
+	return &Guard{allow: allow, lookup: net.DefaultResolver.LookupNetIP}, nil
 }
 
 // Allowed reports whether a connection to the address may be made.
@@ -118,30 +125,53 @@ func embedded(a netip.Addr) (netip.Addr, bool) {
 	return netip.Addr{}, false
 }
 
-// DialContext connects to host:port over TCP. The caller owns the connection. A refused address is recognised by its class,
-// [ClassRefusedAddress]; every other failure is [ClassUnreachable].
+// DialContext connects to whichever allowed address of host:port answers first. The caller owns the connection. A
+// refused address is recognised by its class, [ClassRefusedAddress]; every other failure is [ClassUnreachable].
 func (g *Guard) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
 	if !strings.HasPrefix(network, "tcp") {
 		return nil, errRefused
 	}
-	d := net.Dialer{Timeout: dialTimeout, Resolver: g.resolver, Control: g.control}
-	conn, err := d.DialContext(ctx, network, address)
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	addrs, err := g.allowedAddresses(ctx, network, address)
 	switch {
-	case errors.Is(err, errRefused):
-		return nil, &Error{Class: ClassRefusedAddress, Detail: "the address is not allowed by upstream.allow", cause: errRefused}
 	case err != nil:
 		return nil, &Error{Class: ClassUnreachable, Detail: dialDetail(err)}
+	case len(addrs) == 0:
+		return nil, &Error{Class: ClassRefusedAddress, Detail: "the address is not allowed by upstream.allow", cause: errRefused}
 	}
-	return conn, nil
+	conn, err := dial.Dialer(new(net.Dialer).DialContext).First(ctx, addrs)
+	if err == nil {
+		return conn, nil
+	}
+	failure := &Error{Class: ClassUnreachable, Detail: dialDetail(err)}
+	if _, literal := dial.Literal(address); !literal {
+		all, _ := errors.AsType[cause.AddressErrors](err)
+		failure.cause = errAllAddresses
+		failure.Detail = all.Describe(func(a cause.AddressError) string {
+			return dialDetail(a.Err) + " at " + a.Address.String()
+		})
+	}
+	return nil, failure
 }
 
-// control is called by the dialer with each resolved address before it connects.
-func (g *Guard) control(_, address string, _ syscall.RawConn) error {
-	ap, err := netip.ParseAddrPort(address)
-	if err != nil || !g.Allowed(ap.Addr()) {
-		return errRefused
+// allowedAddresses resolves host:port and drops the addresses that must not be dialed.
+func (g *Guard) allowedAddresses(ctx context.Context, network, address string) (allowed []netip.AddrPort, err error) {
+	host, service, err := net.SplitHostPort(address)
+	if err != nil {
+		return nil, err
 	}
-	return nil
+	port, err := net.DefaultResolver.LookupPort(ctx, network, service)
+	if err != nil {
+		return nil, err
+	}
+	addrs, err := g.lookup(ctx, "ip"+strings.TrimPrefix(network, "tcp"), host)
+	for _, a := range addrs {
+		if g.Allowed(a) {
+			allowed = append(allowed, netip.AddrPortFrom(a.Unmap(), uint16(port)))
+		}
+	}
+	return allowed, err
 }
 
 // dialDetail says in words of ours why a connection was not made.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"os"
 	"syscall"
 )
@@ -45,8 +46,9 @@ const (
 
 // Link is what the gateway knows of a connection to a node that failed.
 type Link struct {
-	Address     string // of the node, "host:port"
-	ServerName  string // that its certificate must have; empty: the host of Address
+	Address     string         // of the node, "host:port"
+	ServerName  string         // that its certificate must have; empty: the host of Address
+	Resolved    netip.AddrPort // that accepted the connection, if Address is a name
 	TLS         bool
 	ProxyHeader bool
 	Step        Step
@@ -63,8 +65,8 @@ func (e *CAError) Error() string { return e.Err.Error() }
 // Unwrap returns the reason.
 func (e *CAError) Unwrap() error { return e.Err }
 
-// Node says why a connection to a broker node failed with err.
-func Node(err error, l Link) Cause {
+// nodeCause is Node without the addresses behind a name.
+func nodeCause(err error, l Link) Cause {
 	host, _, splitErr := net.SplitHostPort(l.Address)
 	if splitErr != nil {
 		host = l.Address

@@ -37,15 +37,21 @@ func (b *Brokers) AcceptsDevices(ctx context.Context, c *fsm.Cluster, n fsm.Node
 	return err == nil && !connack.CannotServe()
 }
 
-// dialTCP connects from the first source address of the right family.
-func (b *Brokers) dialTCP(ctx context.Context, network, address string) (net.Conn, error) {
-	to, err := b.Names.resolveBlocking(ctx, address)
+// dialTCP connects to whichever address of a node answers first.
+func (b *Brokers) dialTCP(ctx context.Context, _, address string) (net.Conn, error) {
+	first, err := b.Names.resolveBlocking(ctx, address)
 	if err != nil {
 		return nil, err
 	}
+	return Dialer(b.dialFromSource).First(ctx, b.Names.dialOrder(address, first))
+}
+
+// dialFromSource connects to "ip:port" from the first source address of its family.
+func (b *Brokers) dialFromSource(ctx context.Context, network, address string) (net.Conn, error) {
+	to, _ := Literal(address)
 	var dialer net.Dialer
 	if i := slices.IndexFunc(b.Sources, func(from netip.Addr) bool { return from.Is4() == to.Addr().Is4() }); i >= 0 {
 		dialer.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(b.Sources[i], 0))
 	}
-	return dialer.DialContext(ctx, network, to.String())
+	return dialer.DialContext(ctx, network, address)
 }

@@ -1,7 +1,7 @@
 // Package dial connects to the MQTT ports of broker nodes: name resolution, source addresses, PROXY header and TLS.
 //
 // A [Dialer] connects or probes on the caller's goroutine. Devices dial on their event loop instead, with the parts
-// that [Brokers] holds. The caller decides which addresses are allowed and what an answer means.
+// that [Brokers] holds and a [Race] for names. The caller decides which addresses are allowed and what an answer means.
 package dial
 
 import (

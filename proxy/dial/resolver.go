@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"strconv"
 	"strings"
@@ -25,6 +24,8 @@ const (
 	maxLookups    = 16
 	// maxAddresses is the number of addresses that are used of one name.
 	maxAddresses = 64
+	// demoteTime is how long an address that failed is tried after the others of its name.
+	demoteTime = 30 * time.Second
 )
 
 // errResolverClosed is the answer while the gateway is closing.
@@ -55,14 +56,17 @@ type Resolver struct {
 // cachedName is a name with its addresses.
 type cachedName struct {
 	host    string
-	addrs   []netip.Addr // result of the last successful lookup
+	addrs   []netip.Addr // result of the last successful lookup; replaced, never changed
 	at      time.Time    // when that was
 	err     error        // error of the last lookup, nil when it succeeded
 	failed  time.Time    // when that was
 	used    time.Time
-	next    uint32 // rotates addrs
+	next    uint32 // rotates the preferred addresses
 	running bool   // a lookup is running or pending
 	waiting []waitingDial
+
+	preferred int                      // how many of the first addrs take turns at being dialed first
+	demoted   map[netip.Addr]time.Time // when an address failed
 }
 
 // waitingDial is a caller of Resolve that waits for a lookup.
@@ -75,19 +79,16 @@ type waitingDial struct {
 func newResolver(now func() time.Time) *Resolver {
 	r := &Resolver{now: now, names: map[string]*cachedName{}}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
-	r.Lookup = func(ctx context.Context, host string) ([]netip.Addr, error) {
-		return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
-	}
+	r.Lookup = lookupDialable
 	return r
 }
 
-// Resolve calls done exactly once: before it returns if the answer is known, otherwise later from another goroutine.
+// Resolve finds the address to dial first. It calls done exactly once: before it returns if the answer is known,
+// otherwise later from another goroutine.
 func (r *Resolver) Resolve(address string, done func(netip.AddrPort, error)) {
-	if looksLiteral(address) {
-		if a, err := netip.ParseAddrPort(address); err == nil {
-			done(netip.AddrPortFrom(a.Addr().Unmap(), a.Port()), nil)
-			return
-		}
+	if a, ok := Literal(address); ok {
+		done(a, nil)
+		return
 	}
 	host, port, err := splitName(address)
 	if err != nil {
@@ -139,7 +140,7 @@ func (r *Resolver) answerOrEnqueue(host string, port uint16, done func(netip.Add
 	switch {
 	case len(n.addrs) > 0 && (age < nameFresh || n.err != nil && age < nameStale):
 		n.next++
-		return netip.AddrPortFrom(n.addrs[int(n.next)%len(n.addrs)], port), true, nil
+		return netip.AddrPortFrom(n.addrs[int(n.next)%n.preferred], port), true, nil
 	case resting:
 		return netip.AddrPort{}, true, n.err
 	}
@@ -191,9 +192,10 @@ func (r *Resolver) finishLookup(n *cachedName, addrs []netip.Addr, err error) {
 	if err != nil {
 		n.err, n.failed = fmt.Errorf("resolve node: %w", err), now
 	} else {
-		n.addrs, n.at, n.err = usableAddresses(addrs), now, nil
+		n.at, n.err = now, nil
+		n.sortAddresses(addrs, now)
 	}
-	known, stale, next := n.addrs, now.Sub(n.at) >= nameStale, n.next
+	known, stale, next := n.addrs[:n.preferred], now.Sub(n.at) >= nameStale, n.next
 	waiting := n.waiting
 	err, n.waiting = n.err, nil
 	n.next += uint32(len(waiting))
@@ -206,18 +208,6 @@ func (r *Resolver) finishLookup(n *cachedName, addrs []netip.Addr, err error) {
 		next++
 		w.done(netip.AddrPortFrom(known[int(next)%len(known)], w.port), nil)
 	}
-}
-
-// usableAddresses returns the addresses to dial in turn. The system's resolver puts an address first that this host can
-// reach (RFC 6724), so only addresses of that family are used.
-func usableAddresses(addrs []netip.Addr) []netip.Addr {
-	list := make([]netip.Addr, 0, min(len(addrs), maxAddresses))
-	for _, a := range addrs {
-		if a = a.Unmap(); len(list) < maxAddresses && a.Is4() == addrs[0].Unmap().Is4() {
-			list = append(list, a)
-		}
-	}
-	return list
 }
 
 // dropUnusedNames drops names that were not asked for lately. It looks once every nameStale. The caller holds r.mu.
@@ -242,10 +232,13 @@ func (r *Resolver) Close() {
 	r.work.Wait()
 }
 
-// looksLiteral tells what may be an IP address from what can only be a name. Parsing a name as an address would
-// allocate an error.
-func looksLiteral(address string) bool {
-	return address != "" && (address[0] == '[' || address[0] >= '0' && address[0] <= '9')
+// Literal parses "ip:port". ok is false for a name.
+func Literal(address string) (a netip.AddrPort, ok bool) {
+	if address == "" || address[0] != '[' && (address[0] < '0' || address[0] > '9') {
+		return a, false // parsing a name would allocate an error
+	}
+	a, err := netip.ParseAddrPort(address)
+	return netip.AddrPortFrom(a.Addr().Unmap(), a.Port()), err == nil
 }
 
 // splitName splits "name:port".

@@ -140,7 +140,7 @@ func TestResolveName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newScriptedNames(t, addrs("10.0.0.1", "::ffff:10.0.0.2", "2001:db8::1"))
 		n.want("node:1883", "10.0.0.2:1883", false)
-		n.want("node:1884", "10.0.0.1:1884", true) // in turn, and one family
+		n.want("node:1884", "10.0.0.1:1884", true) // in turn, within the preferred family
 		n.want("node:1884", "10.0.0.2:1884", true)
 		if n.count() != 1 {
 			t.Errorf("%d lookups", n.count())
@@ -154,6 +154,22 @@ func TestResolveName(t *testing.T) {
 		time.Sleep(nameFresh)
 		n.want("node:1883", "10.0.0.8:1883", false) // nobody asked in between: too old to be used
 		n.want("3com:1", "10.0.0.8:1", false)       // a name may begin with a digit
+	})
+}
+
+func TestDemotedAddressComesLast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newScriptedNames(t, addrs("::1", "127.0.0.1"))
+		n.want("node:1", "[::1]:1", false)
+		n.Demote("node:1", netip.MustParseAddrPort("[::1]:1"))
+		n.want("node:1", "127.0.0.1:1", true)
+		time.Sleep(nameFresh)
+		n.want("node:1", "127.0.0.1:1", false) // a new lookup does not forget it
+		time.Sleep(demoteTime)
+		n.want("node:1", "[::1]:1", false)
+		n.Demote("node:1", netip.MustParseAddrPort("[::1]:1"))
+		n.Demote("node:1", netip.MustParseAddrPort("127.0.0.1:1"))
+		n.want("node:1", "127.0.0.1:1", true) // all have failed: one is still dialed
 	})
 }
 
