@@ -5,7 +5,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"unicode"
 )
 
 // sampleRows is how many rows are read to tell whether a column or a first line holds device keys.
@@ -85,7 +84,7 @@ func isHeading(line string) bool {
 	return deviceHeading.MatchString(name) || idHeading.MatchString(name) || otherHeading.MatchString(name)
 }
 
-// standsOut reports whether the first line is the only one without a digit, or the only one with a space.
+// standsOut reports whether the first line is the only one without a digit or hyphen, or with a space.
 // A line that shares a prefix such as "pump-" with another one does not stand out.
 func standsOut(first string, rest []string) bool {
 	prefix := first[:strings.IndexAny(first, "-_/:.")+1]
@@ -93,7 +92,7 @@ func standsOut(first string, rest []string) bool {
 		return false
 	}
 	onlyFirst := func(test func(string) bool) bool { return test(first) && !slices.ContainsFunc(rest, test) }
-	lacksDigit := func(key string) bool { return !strings.ContainsFunc(key, unicode.IsDigit) }
+	onlyWords := func(key string) bool { return !strings.ContainsAny(key, "0123456789-") }
 	hasSpace := func(key string) bool { return strings.Contains(strings.TrimSpace(key), " ") }
-	return len(rest) > 0 && (onlyFirst(lacksDigit) || onlyFirst(hasSpace))
+	return len(rest) > 0 && (onlyFirst(onlyWords) || onlyFirst(hasSpace))
 }
