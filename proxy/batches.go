@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/budget"
 )
 
 // Bounds of a queue of records and of the commands made from them.
@@ -284,7 +285,7 @@ func (w *batchWriter) write(ctx context.Context, b *batch) {
 			w.release(b, false)
 			return
 		}
-		if !sleep(ctx, pause) {
+		if !budget.Sleep(ctx, pause) {
 			w.queue.putBack(b)
 			return
 		}
@@ -318,16 +319,4 @@ func (w *batchWriter) propose(ctx context.Context, b *batch) (label string, err 
 func (w *batchWriter) drop(label string, b *batch, err error) {
 	w.results.WithLabelValues(label).Add(float64(len(b.records)))
 	w.log.Warn(w.what+" were not written; each is repeated at the next CONNECT of its device", "result", label, "records", len(b.records), "error", err)
-}
-
-// sleep waits for d. It returns false when ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
-	}
 }

@@ -19,7 +19,7 @@ func TestBatchesAreBoundedByBytes(t *testing.T) {
 	w, start, count := waiting(t, p)
 	const n = 3000
 	for i := range n { // all of it before the writer runs, so that no batch is written half full for want of records
-		w.enqueue(fsm.DeviceKey(fmt.Sprintf("%0*d", fsm.MaxKeyBytes, i)), Place{1<<32 - 1, 1<<32 - 1})
+		w.enqueue(fsm.DeviceKey(fmt.Sprintf("%0*d", fsm.MaxKeyBytes, i)), Place{Cluster: 1<<32 - 1, Node: 1<<32 - 1})
 	}
 	start()
 	eventually(t, "all written", func() bool { return count(bindingCreated) == n })
@@ -42,7 +42,7 @@ func TestQueueIsBoundedByBytes(t *testing.T) {
 	key := func(i int) fsm.DeviceKey { return fsm.DeviceKey(fmt.Sprintf("%0*d", fsm.MaxKeyBytes, i)) }
 	const room = queueBytes / (fsm.MaxKeyBytes + recordBytes)
 	for i := range room + 5 {
-		w.enqueue(key(i), Place{1, 1})
+		w.enqueue(key(i), Place{Cluster: 1, Node: 1})
 	}
 	if w.depth() != room || count(recordFull) != 5 {
 		t.Errorf("%d queued, want %d; %d dropped", w.depth(), room, count(recordFull))
@@ -59,7 +59,7 @@ func stuckWriter(t *testing.T) (*bindingWriter, *scriptedProposer, func(string) 
 	w, _, count := writing(t, p)
 	t.Cleanup(func() { close(hold) })
 	for i := range bindingWorkers {
-		w.enqueue(fsm.DeviceKey(fmt.Sprint("in flight ", i)), Place{1, 1})
+		w.enqueue(fsm.DeviceKey(fmt.Sprint("in flight ", i)), Place{Cluster: 1, Node: 1})
 		eventually(t, "a flight to be stuck", func() bool { return p.calls() == i+1 })
 	}
 	return w, p, count
@@ -82,7 +82,7 @@ func TestSeveralBatchesAreInFlight(t *testing.T) {
 	w, _, count := writing(t, p)
 	const n = 20 * batchRecords
 	for i := range n {
-		w.enqueue(fsm.DeviceKey(fmt.Sprint(i)), Place{1, 1})
+		w.enqueue(fsm.DeviceKey(fmt.Sprint(i)), Place{Cluster: 1, Node: 1})
 	}
 	eventually(t, "all others", func() bool { return count(bindingCreated) >= n-batchRecords })
 	if w.queue.age(time.Now()) == 0 {
@@ -109,11 +109,11 @@ func TestAgeIsThatOfTheOldest(t *testing.T) {
 func TestPutBack(t *testing.T) {
 	w := newBindingWriter(nil, discardLog(), nil)
 	for _, key := range []fsm.DeviceKey{"a", "b"} {
-		w.enqueue(key, Place{1, 1})
+		w.enqueue(key, Place{Cluster: 1, Node: 1})
 	}
 	b, _, _ := w.queue.take(time.Now(), 0)
-	w.enqueue("b", Place{1, 2})
-	w.enqueue("c", Place{1, 2})
+	w.enqueue("b", Place{Cluster: 1, Node: 2})
+	w.enqueue("c", Place{Cluster: 1, Node: 2})
 	w.queue.putBack(b)
 	var got []string
 	for {
@@ -182,7 +182,7 @@ func BenchmarkEnqueue(b *testing.B) {
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
 			i := next.Add(1)
-			w.enqueue(keys[i%int64(len(keys))], Place{1, 1})
+			w.enqueue(keys[i%int64(len(keys))], Place{Cluster: 1, Node: 1})
 			if i%batchRecords == 0 {
 				if taken, _, _ := w.queue.take(time.Now(), 0); taken != nil {
 					w.queue.release(taken)

@@ -74,8 +74,8 @@ func TestBindingsAreBatched(t *testing.T) {
 	w, start, count := waiting(t, p)
 	const n = 5000
 	for i := range n { // all of it before the writer runs, so that both of a device are in the queue
-		w.enqueue(fsm.DeviceKey(fmt.Sprint(i)), Place{1, 1})
-		w.enqueue(fsm.DeviceKey(fmt.Sprint(i)), Place{1, 2})
+		w.enqueue(fsm.DeviceKey(fmt.Sprint(i)), Place{Cluster: 1, Node: 1})
+		w.enqueue(fsm.DeviceKey(fmt.Sprint(i)), Place{Cluster: 1, Node: 2})
 	}
 	start()
 	eventually(t, "all written", func() bool { return w.depth() == 0 && count(bindingCreated) >= n })
@@ -113,7 +113,7 @@ func TestLastBindingsOfABurstAreWritten(t *testing.T) {
 	}
 	w := newBindingWriter(p, discardLog(), m.bindings)
 	for i := range batchRecords + 10 { // all of it before the writer runs: one announcement for two batches
-		w.enqueue(fsm.DeviceKey(fmt.Sprint(i)), Place{1, 1})
+		w.enqueue(fsm.DeviceKey(fmt.Sprint(i)), Place{Cluster: 1, Node: 1})
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -164,7 +164,7 @@ func TestBindingFailures(t *testing.T) {
 				return fsm.Result{Bind: fsm.Outcome{Created: len(b.Bindings)}}, err
 			}}
 			w, _, count := writing(t, p)
-			w.enqueue("a", Place{1, 1})
+			w.enqueue("a", Place{Cluster: 1, Node: 1})
 			eventually(t, tc.result, func() bool { return count(tc.result) == 1 })
 			if p.calls() != tc.calls {
 				t.Errorf("%d calls, want %d", p.calls(), tc.calls)
@@ -181,16 +181,16 @@ func TestBindingQueueIsBounded(t *testing.T) {
 	}}
 	w, _, count := writing(t, p)
 	for i := range bindingWorkers {
-		w.enqueue(fsm.DeviceKey(fmt.Sprint("in flight ", i)), Place{1, 1})
+		w.enqueue(fsm.DeviceKey(fmt.Sprint("in flight ", i)), Place{Cluster: 1, Node: 1})
 		eventually(t, "a flight to be stuck", func() bool { return p.calls() == i+1 })
 	}
 	for i := range bindingQueue + 7 {
-		w.enqueue(fsm.DeviceKey(fmt.Sprint(i)), Place{1, 1})
+		w.enqueue(fsm.DeviceKey(fmt.Sprint(i)), Place{Cluster: 1, Node: 1})
 	}
 	if w.depth() != bindingQueue || count(recordFull) != 7 {
 		t.Errorf("%d queued, %d dropped", w.depth(), count(recordFull))
 	}
-	w.enqueue("0", Place{1, 2}) // known to the queue: no room needed
+	w.enqueue("0", Place{Cluster: 1, Node: 2}) // known to the queue: no room needed
 	if count(recordFull) != 7 {
 		t.Error("a device in the queue was dropped")
 	}
@@ -203,13 +203,13 @@ func TestBindingsAreFlushedAtTheEnd(t *testing.T) {
 		return fsm.Result{Bind: fsm.Outcome{Created: len(b.Bindings)}}, nil
 	}}
 	w, stop, count := writing(t, p)
-	w.enqueue("a", Place{1, 1})
+	w.enqueue("a", Place{Cluster: 1, Node: 1})
 	stop()
 	if count(bindingCreated) != 1 {
 		t.Error("lost at shutdown")
 	}
 	w, stop, count = writing(t, &scriptedProposer{answer: func(int, *fsm.Bind) (fsm.Result, error) { return fsm.Result{}, errors.New("gone") }})
-	w.enqueue("a", Place{1, 1})
+	w.enqueue("a", Place{Cluster: 1, Node: 1})
 	stop()
 	if count(recordUnknown) != 1 {
 		t.Error("not counted at shutdown")
@@ -227,7 +227,7 @@ func TestBatchInHandIsFlushedAtTheEnd(t *testing.T) {
 	}}
 	w, stop, count := writing(t, p)
 	w.pause = time.Hour // of the batch that is in hand
-	w.enqueue("a", Place{1, 1})
+	w.enqueue("a", Place{Cluster: 1, Node: 1})
 	eventually(t, "the batch in hand", func() bool { return p.calls() == 1 })
 	ending.Store(true)
 	stop()

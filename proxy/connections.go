@@ -3,6 +3,8 @@ package proxy
 import (
 	"fmt"
 	"log/slog"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -11,6 +13,7 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
+	"github.com/turnout-mqtt/turnout/proxy/session"
 )
 
 // The connection log remembers what happened to devices. The event loops hand their notes over in batches and never wait for the log: what it cannot
@@ -24,6 +27,15 @@ const (
 	refusalsLogged = 10
 )
 
+// noteQueue carries entries from the event loops to the connection log.
+type noteQueue struct {
+	batches chan []connlog.Entry
+	empty   sync.Pool                             // of *[]connlog.Entry, for the event loops
+	lost    atomic.Int64                          // entries since the last call of tell
+	tell    func(batch []connlog.Entry, lost int) // may be nil
+	writer  sync.WaitGroup
+}
+
 // note hands an entry to the connection log.
 func (ls *loopState) note(e *connlog.Entry) {
 	if ls.g.connections == nil {
@@ -32,7 +44,7 @@ func (ls *loopState) note(e *connlog.Entry) {
 	e.Last = ls.loop.Now()
 	e.First = e.Last
 	if len(ls.notes) == 0 {
-		if used, ok := ls.g.usedNotes.Get().(*[]connlog.Entry); ok {
+		if used, ok := ls.g.notes.empty.Get().(*[]connlog.Entry); ok {
 			ls.notes = *used
 		} else {
 			ls.notes = make([]connlog.Entry, 0, 16)
@@ -48,10 +60,10 @@ func (ls *loopState) note(e *connlog.Entry) {
 func (ls *loopState) sendNotes() {
 	ls.loop.Disarm(&ls.notesTimer)
 	select {
-	case ls.g.notes <- ls.notes:
+	case ls.g.notes.batches <- ls.notes:
 	default:
 		ls.g.metrics.notesDropped.Add(float64(len(ls.notes)))
-		ls.g.notesLost.Add(int64(len(ls.notes)))
+		ls.g.notes.lost.Add(int64(len(ls.notes)))
 	}
 	ls.notes = nil
 }
@@ -60,10 +72,10 @@ func (ls *loopState) sendNotes() {
 // is named in the log file too, so that collectors of logs find it. Who did not say which device it is has no line there.
 func (g *Gateway) keepConnectionLog() {
 	lines, silenced := rate.NewLimiter(refusalsLogged, refusalsLogged), 0
-	for batch := range g.notes {
+	for batch := range g.notes.batches {
 		now := time.Now()
-		if g.tellNotes != nil {
-			g.tellNotes(batch, int(g.notesLost.Swap(0)))
+		if g.notes.tell != nil {
+			g.notes.tell(batch, int(g.notes.lost.Swap(0)))
 		}
 		for _, e := range g.connections.AddAll(batch) {
 			if e.Event != connlog.Refused || e.ClientID == "" {
@@ -78,7 +90,7 @@ func (g *Gateway) keepConnectionLog() {
 		}
 		clear(batch)
 		batch = batch[:0]
-		g.usedNotes.Put(&batch)
+		g.notes.empty.Put(&batch)
 	}
 }
 
@@ -86,11 +98,11 @@ func (g *Gateway) keepConnectionLog() {
 func (g *Gateway) endConnectionLog() {
 	for _, ls := range g.loops {
 		if len(ls.notes) > 0 {
-			g.notes <- ls.notes
+			g.notes.batches <- ls.notes
 		}
 	}
-	close(g.notes)
-	g.noting.Wait()
+	close(g.notes.batches)
+	g.notes.writer.Wait()
 }
 
 func logRefusal(log *slog.Logger, e *connlog.Entry, silenced int) {
@@ -146,18 +158,17 @@ func (p *pendingConn) entry(what connlog.Event) connlog.Entry {
 }
 
 // noteEnd remembers how a session ended.
-func (s *session) noteEnd(reason string, c relay.Cause) {
-	g := s.gateway
+func (g *Gateway) noteEnd(s *session.Session, reason string, c relay.Cause) {
 	if g.connections == nil {
 		return
 	}
 	e := connlog.Entry{
-		Event: connlog.Ended, Reason: reason, Text: endText(reason, c), Key: string(s.key), ClientID: s.client(), Source: s.remote(),
-		Listener: g.cfg.Listeners[s.listener].Name, Protocol: s.version.String(), Begun: int64(s.begun),
+		Event: connlog.Ended, Reason: reason, Text: endText(reason, c), Key: string(s.Key), ClientID: s.ClientID(), Source: s.Remote(),
+		Listener: g.cfg.Listeners[s.Listener].Name, Protocol: s.Version.String(), Begun: int64(s.Begun),
 	}
-	if c := g.tables.Topology().ClusterByID(s.place.Cluster); c != nil {
+	if c := g.tables.Topology().ClusterByID(s.Place.Cluster); c != nil {
 		e.Cluster = string(c.Name)
-		if n, ok := c.Node(s.place.Node); ok {
+		if n, ok := c.Node(s.Place.Node); ok {
 			e.Node = string(n.Name)
 		}
 	}

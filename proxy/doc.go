@@ -1,7 +1,7 @@
 // Package proxy connects devices to broker nodes. It accepts a connection, reads the CONNECT, asks package route where the device belongs, connects
 // to a node there, and relays the bytes until one side ends.
 //
-// It owns the listeners, connections in progress, sessions and their closing, what this gateway knows of the health of nodes, and the queues that
+// It owns the listeners, connections in progress, and the queues that
 // record where devices are. It writes nothing else to the replicated tables, and no device waits for a write, except one whose client
 // identifier the broker chose. It never changes a packet, and once a
 // broker has answered a device it does not answer in the broker's place.
@@ -19,19 +19,15 @@
 //	pending_auth.go        enhanced authentication, if the node asks for it
 //	pending_assigned.go    recording a device whose client identifier the broker chose
 //	pending_handover.go    successful CONNACK: pendingConn becomes a session
-//	session.go             session, a device in the relay; session_registry.go and session_list.go find it
+//	sessions.go            listing and closing sessions (packages session and evict)
 //
 // refusal.go decides what a refused device is told, for every reason. Beside the path of a connection there are:
 //
 //	gateway.go, stop.go    starting, draining and stopping; loopstate.go is what the gateway keeps for each event loop
 //	view.go                the routing view, rebuilt when the topology changes
 //	loads.go               choosing the least loaded cluster for new devices
-//	closer.go, ending.go   closing sessions that an operator or a changed record asks to close
-//	lost.go                closing the sessions on nodes that left their cluster
-//	drain.go               closing the sessions on nodes that an operator drains
-//	away.go                sending devices back to their node once that is up again
 //	brokers.go             what the gateway reports about broker nodes
-//	takeover.go            ending the older session of a device that connects again elsewhere
+//	takeover.go            telling other gateways of new sessions, so that they end older ones
 //	bindings.go, seen.go   recording where devices are, and that they are still there; batches.go writes both
 //	connections.go         remembering what happened to devices (package connlog); refusal_text.go has the words
 //	metrics*.go            metrics

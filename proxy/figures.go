@@ -8,6 +8,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
+	"github.com/turnout-mqtt/turnout/proxy/session"
 )
 
 // Figures are what operators look at first. They come from the counters of the metrics, so the event loops do nothing for them. Counts are since the
@@ -45,13 +46,13 @@ func (g *Gateway) Figures() Figures {
 }
 
 // sessionsByName counts the sessions of each cluster.
-func sessionsByName(s *registry, v *views) map[string]int {
+func sessionsByName(s *session.Table, v *views) map[string]int {
 	topo := v.tables.Topology()
 	byName := map[string]int{}
 	for _, cl := range topo.Clusters {
 		byName[string(cl.Name)] = 0
 	}
-	for place, n := range s.counts() {
+	for place, n := range s.Counts() {
 		if cl := topo.ClusterByID(place.Cluster); cl != nil {
 			byName[string(cl.Name)] += n
 		} else {

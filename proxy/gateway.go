@@ -18,9 +18,11 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 	"github.com/turnout-mqtt/turnout/proxy/dial"
 	"github.com/turnout-mqtt/turnout/proxy/event"
+	"github.com/turnout-mqtt/turnout/proxy/evict"
 	"github.com/turnout-mqtt/turnout/proxy/health"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
 	"github.com/turnout-mqtt/turnout/proxy/route"
+	"github.com/turnout-mqtt/turnout/proxy/session"
 )
 
 // Options are the parts that a Gateway works with. Tables and Proposer are required.
@@ -60,9 +62,9 @@ type Gateway struct {
 	retries     *budget.Retries
 	admission   *budget.Admission
 	brokers     *dial.Brokers
-	sessions    *registry
+	sessions    *session.Table
 	traffic     *trafficCounters
-	closer      *closer
+	evictions   *evict.Scheduler
 	pulses      *health.ClusterProber
 	steady      *health.Watcher
 	bindings    *bindingWriter
@@ -73,11 +75,8 @@ type Gateway struct {
 	registry    Registry     // may be nil
 	begun       chan []Begun // sessions that the other gateways have yet to be told of
 	connections *connlog.Log // nil: there is none
-	notes       chan []connlog.Entry
-	elsewhere   func([]Begun)                         // may be nil
-	usedNotes   sync.Pool                             // of *[]connlog.Entry: empty batches for the event loops
-	notesLost   atomic.Int64                          // since tellNotes was called
-	tellNotes   func(batch []connlog.Entry, lost int) // may be nil
+	notes       noteQueue
+	elsewhere   func([]Begun) // may be nil
 	events      *event.Group
 	loops       []*loopState
 	lingerTime  time.Duration // constant lingerTime, but for tests
@@ -93,9 +92,7 @@ type Gateway struct {
 	writing     context.Context // ends when no session can begin any more, so that nothing is queued after it
 	stopWriting context.CancelFunc
 	pending     sync.WaitGroup // connections that are not sessions yet, and those that linger
-	relaying    sync.WaitGroup // sessions
-	noting      sync.WaitGroup // the writer of the connection log
-	background  sync.WaitGroup // observer of views, writers, closer
+	background  sync.WaitGroup // observer of views, writers, evictions
 	ended       chan struct{}  // closed when Close is done
 
 	mu        sync.Mutex // guards listeners and state, and events until Open has returned
@@ -137,9 +134,9 @@ func New(cfg Config, o Options) (*Gateway, error) {
 	g := &Gateway{
 		cfg: cfg, log: o.Logger, tables: o.Tables, mayPlace: o.MayPlace, caughtUp: o.CaughtUp, metrics: m, health: health.NewTracker(o.Now),
 		bindings: newBindingWriter(o.Proposer, o.Logger, m.bindings), ruleBinds: newRuleBindingWriter(o.Proposer, o.Logger, m.bindings),
-		lingerTime: lingerTime, sessions: newRegistry(),
-		retries: budget.NewRetries(o.Now), traffic: &trafficCounters{loops: runtime.GOMAXPROCS(0)},
-		descriptors: descriptors(), begun: make(chan []Begun, begunQueued), notes: make(chan []connlog.Entry, notesQueued), tellNotes: o.Notes, elsewhere: o.Elsewhere,
+		lingerTime: lingerTime, retries: budget.NewRetries(o.Now), traffic: &trafficCounters{loops: runtime.GOMAXPROCS(0)},
+		descriptors: descriptors(), begun: make(chan []Begun, begunQueued), elsewhere: o.Elsewhere,
+		notes: noteQueue{batches: make(chan []connlog.Entry, notesQueued), tell: o.Notes},
 	}
 	if cfg.ConnectionLogBytes > 0 {
 		g.connections = connlog.New(cfg.ConnectionLogBytes)
@@ -152,13 +149,16 @@ func New(cfg Config, o Options) (*Gateway, error) {
 	g.admission = budget.NewAdmission(uint32(g.cfg.MaxSessions), uint32(g.cfg.ConnectsPerSecond))
 	g.newDevices = budget.LimitNewDevices(o.Tables.DevicesIn)
 	g.loads, g.registry = &clusterLoads{full: g.newDevices.Full}, o.Registry
+	g.sessions = session.NewTable(g.sessionEnded)
 	g.seen = newSeenWriter(o.Tables, g.sessions, o.Proposer, o.Logger, m.seen)
 	g.bindings.everywhere, g.ruleBinds.everywhere = o.Everywhere, o.Everywhere
-	g.closer = newCloser(o.Tables, g.sessions)
 	g.views = &views{tables: o.Tables, log: o.Logger, changed: g.viewChanged()}
-	g.steady = health.NewWatcher(o.Tables, g.health, g.brokers.AcceptsDevices, func() { notify(g.closer.wake) })
+	g.steady = health.NewWatcher(o.Tables, g.health, g.brokers.AcceptsDevices, func() { g.evictions.Wake() })
 	g.pulses = health.NewClusterProber(o.Tables, g.brokers.AcceptsDevices)
-	g.closer.returns = newReturns(g.views.get, g.steady, g.bindings.enqueue)
+	g.evictions = evict.New(evict.Options{
+		Tables: o.Tables, Sessions: g.sessions, Nodes: g.steady, View: g.views.get,
+		Bind: func(s *session.Session) { g.bindings.enqueue(s.Key, s.Place) },
+	})
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.writing, g.stopWriting = context.WithCancel(context.Background())
 	g.ended = make(chan struct{})
@@ -207,8 +207,8 @@ func (g *Gateway) Open(ctx context.Context) error {
 	g.background.Go(func() { g.ruleBinds.run(g.writing) })
 	g.background.Go(func() { g.seen.run(g.writing) })
 	g.background.Go(func() { g.seen.follow(g.ctx) })
-	g.background.Go(func() { g.closer.run(g.ctx) })
-	g.noting.Go(g.keepConnectionLog)
+	g.background.Go(func() { g.evictions.Run(g.ctx) })
+	g.notes.writer.Go(g.keepConnectionLog)
 	g.background.Go(func() { g.steady.Run(g.ctx) })
 	g.background.Go(func() { g.pulses.Run(g.ctx) })
 	return nil
@@ -237,12 +237,6 @@ func (g *Gateway) viewChanged() func(*route.View) {
 	}
 }
 
-// Sessions returns the number of sessions.
-func (g *Gateway) Sessions() int { return g.sessions.connected() }
-
-// SessionCounts returns the number of sessions by cluster and node.
-func (g *Gateway) SessionCounts() map[Place]int { return g.sessions.counts() }
-
 // Addrs returns the addresses of the open listeners, by name.
 func (g *Gateway) Addrs() map[string]net.Addr {
 	g.mu.Lock()
@@ -256,5 +250,5 @@ func (g *Gateway) Addrs() map[string]net.Addr {
 
 // hasFreeDescriptors reports whether there are descriptors for one more device. Each device counts as two, because it needs a connection to a node.
 func (g *Gateway) hasFreeDescriptors() bool {
-	return 2*int(g.sessions.total.Load())+2*int(g.pendingCount.Load()) < g.descriptors
+	return 2*g.sessions.Len()+2*int(g.pendingCount.Load()) < g.descriptors
 }

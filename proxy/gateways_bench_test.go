@@ -26,6 +26,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/peer"
+	"github.com/turnout-mqtt/turnout/proxy/budget"
 )
 
 var (
@@ -377,14 +378,14 @@ func (g *benchGateway) feed(ctx context.Context, from, to int) error {
 	at := Place{Cluster: cluster.ID, Node: cluster.Nodes[0].ID}
 	for i := from; i < to; i++ {
 		for i%256 == 0 && g.writer.depth() > bindingQueue/2 {
-			if !sleep(ctx, time.Millisecond) {
+			if !budget.Sleep(ctx, time.Millisecond) {
 				return ctx.Err()
 			}
 		}
 		g.writer.enqueue(fsm.DeviceKey(fmt.Sprintf("plant-%08d-device-m041", i)), at)
 	}
 	for g.writer.depth() > 0 {
-		if !sleep(ctx, time.Millisecond) {
+		if !budget.Sleep(ctx, time.Millisecond) {
 			return ctx.Err()
 		}
 	}
@@ -417,7 +418,7 @@ func (g *benchGateway) await(ctx context.Context, o gatewayOrder) error {
 		if g.peer.CaughtUp() && st.Devices >= o.Devices && nodes >= o.Nodes {
 			return nil
 		}
-		if !sleep(ctx, 5*time.Millisecond) {
+		if !budget.Sleep(ctx, 5*time.Millisecond) {
 			return fmt.Errorf("%d devices at index %d, complete %v: %w", st.Devices, st.Checksum.Index, g.peer.CaughtUp(), ctx.Err())
 		}
 	}

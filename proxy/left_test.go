@@ -31,7 +31,7 @@ func TestDeviceThatLeftIsNotConnected(t *testing.T) {
 			t.Errorf("%s: the node got % x, closed %v", kind, got, v.isClosed())
 		}
 	}
-	if n := x.gw.sessions.total.Load(); int(n) != len(kinds) {
+	if n := x.gw.sessions.Len(); n != len(kinds) {
 		t.Errorf("%d sessions wait for their node", n)
 	}
 }

@@ -33,8 +33,6 @@ type loopState struct {
 	attempts   map[attemptKey]prometheus.Counter
 	sweepAt    int // length of attempts at which sweep runs
 
-	awaited map[*session][]func() // called when a session of this loop has ended
-
 	begun      []Begun     // sessions that the other gateways have yet to be told of
 	begunTimer event.Timer // armed while there are any
 
@@ -55,7 +53,7 @@ type attemptKey struct {
 }
 
 func newLoopState(g *Gateway, loop *event.Loop) *loopState {
-	ls := &loopState{g: g, loop: loop, lingering: map[*lingeringConn]struct{}{}, awaited: map[*session][]func(){}, attempts: map[attemptKey]prometheus.Counter{}, sweepAt: minSweep}
+	ls := &loopState{g: g, loop: loop, lingering: map[*lingeringConn]struct{}{}, attempts: map[attemptKey]prometheus.Counter{}, sweepAt: minSweep}
 	ls.begunTimer.Fire, ls.notesTimer.Fire = ls.sendBegun, ls.sendNotes
 	return ls
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/budget"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 	"github.com/turnout-mqtt/turnout/proxy/route"
+	"github.com/turnout-mqtt/turnout/proxy/session"
 	"github.com/turnout-mqtt/turnout/proxy/websocket"
 )
 
@@ -143,12 +144,12 @@ func (m *Metrics) listenerMetrics(name string) map[result]prometheus.Counter {
 
 // sessionCollector counts the sessions by cluster at each scrape.
 type sessionCollector struct {
-	sessions *registry
+	sessions *session.Table
 	views    *views
 	desc     *prometheus.Desc
 }
 
-func newSessionCollector(s *registry, v *views) *sessionCollector {
+func newSessionCollector(s *session.Table, v *views) *sessionCollector {
 	return &sessionCollector{sessions: s, views: v, desc: prometheus.NewDesc(
 		"turnout_sessions", "Relayed sessions, by cluster; \"removed\" is a cluster that is gone.", []string{"cluster"}, nil)}
 }

@@ -89,7 +89,7 @@ func TestApplyCountsWhatIsTooMany(t *testing.T) {
 	w.EditSpec(func(s *fsm.ClusterSpec) { s.MaxDevices = 2 })
 	c, node := w.Topology().Cluster("west"), w.FindNode("west", "w1")
 	for _, id := range numbered("d", 7) {
-		w.gw.bindings.enqueue(fsm.DeviceKey(id), Place{c.ID, node.ID})
+		w.gw.bindings.enqueue(fsm.DeviceKey(id), Place{Cluster: c.ID, Node: node.ID})
 	}
 	eventually(t, "the outcomes", func() bool { return w.bindings(bindingCreated) == 2 && w.bindings(bindingClusterFull) == 5 })
 }

@@ -146,8 +146,8 @@ func TestOrderWithinALargePacket(t *testing.T) {
 				x.move("east", politely, "a")
 				// The order is being followed once the session is told; the packets wait from then on.
 				eventually(t, "the order", func() bool {
-					page, _ := x.gw.sessions.list(SessionFilter{}, 0, 1)
-					return len(page) == 0 || page[0].state.Load() == closingPackets
+					page, _ := x.gw.sessions.List(SessionFilter{}, 0, 1)
+					return len(page) == 0 || page[0].Closing()
 				})
 				if finished {
 					_, _ = d.Write(append(bytes.Clone(publish[half:]), 0xC0, 0))

@@ -44,7 +44,7 @@ func (p *pendingConn) parseConnect(b []byte) bool {
 		p.username = shown(c.Username)
 	}
 	p.clean, p.delayed = c.CleanStart, c.HasWill && c.Will.DelayInterval > 0
-	p.begun = p.g.sessions.clock.next()
+	p.begun = p.g.sessions.Clock.Next()
 	p.stage, p.deadline = stageAttempt, p.ls.loop.Now().Add(p.g.cfg.ConnectTimeout)
 	if p.route(&c) {
 		p.connectInOrder()

@@ -264,7 +264,7 @@ func TestEveryVersionIsConnected(t *testing.T) {
 		}
 	}
 	eventually(t, "four sessions", func() bool { return w.gw.Sessions() == 4 && w.metric("turnout_sessions", "cluster", "west") == 4 })
-	if n := w.gw.SessionCounts()[Place{w.Topology().Cluster("west").ID, w.FindNode("west", "w1").ID}]; n != 4 {
+	if n := w.gw.SessionCounts()[Place{Cluster: w.Topology().Cluster("west").ID, Node: w.FindNode("west", "w1").ID}]; n != 4 {
 		t.Errorf("%d sessions at the node", n)
 	}
 	for _, c := range devices {

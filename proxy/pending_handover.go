@@ -3,7 +3,9 @@ package proxy
 import (
 	"time"
 
+	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
+	"github.com/turnout-mqtt/turnout/proxy/session"
 )
 
 // handOver turns the connection into a session after a successful CONNACK. From Adopt on, the relay owns both connections and closes them.
@@ -12,7 +14,7 @@ func (p *pendingConn) handOver() {
 		return
 	}
 	g, u := p.g, p.attempt
-	g.pending.Add(1) // until the session is in the registry, where Close and Drain find it
+	g.pending.Add(1) // until the session is in the table, where Close and Drain find it
 	g.pendingCount.Add(1)
 	defer func() { g.pendingCount.Add(-1); g.pending.Done() }()
 	place := Place{Cluster: p.decision.Cluster.ID, Node: u.node.ID}
@@ -22,16 +24,14 @@ func (p *pendingConn) handOver() {
 		g.seen.enqueue(p.key)
 	}
 	g.metrics.duration.Observe(p.ls.loop.Now().Sub(p.accepted).Seconds())
-	s := &session{
-		gateway: g, key: p.key, place: place, since: p.accepted.UnixNano(), index: p.index, listener: p.listener.number, version: p.version, maxPacket: p.maxPacket,
-		away:  p.awayFrom(u.node),
-		begun: p.begun, clean: p.clean, delayedWill: p.delayed,
+	info := session.Info{
+		Key: p.key, ClientID: p.clientID, Place: place, Away: p.awayFrom(u.node), Remote: p.deviceAddr(),
+		Since: p.accepted, Begun: p.begun, Index: p.index, Listener: p.listener.number, Version: p.version,
+		MaxPacket: p.maxPacket, Clean: p.clean, DelayedWill: p.delayed,
 	}
 	if p.decision.Instead != nil {
-		s.instead = p.decision.Instead.ID
+		info.StandbyOf = p.decision.Instead.ID
 	}
-	s.setClient([]byte(p.clientID))
-	s.setRemote(p.deviceAddr())
 	keepAlive := p.keepAlive
 	if u.hasServerKeepAlive {
 		keepAlive = u.serverKeepAlive
@@ -41,12 +41,11 @@ func (p *pendingConn) handOver() {
 	p.noteSession(string(u.node.Name))
 	p.attempt, p.admitted = attempt{}, false // the session owns both now
 	p.done(resultAccepted)
-	g.relaying.Add(1)
-	s.Adopt(relay.Pair{Device: p.dev, Upstream: u.conn, Framer: p.framer, Tally: g.traffic.cluster(p.decision.Cluster.ID), Rules: g.rules, Owner: s})
-	other := g.sessions.add(s) // before the device gets its CONNACK, so that every connected device is listed
+	pair := relay.Pair{Device: p.dev, Upstream: u.conn, Framer: p.framer, Tally: g.traffic.cluster(place.Cluster), Rules: g.rules}
+	s := g.sessions.Adopt(info, pair) // before the device gets its CONNACK, so that every connected device is listed
 	s.Start(early, u.answer)
-	g.closer.added(s)
-	ls.sessionBegan(s, other)
+	g.evictions.Added(s)
+	ls.sessionBegan(s)
 }
 
 // recordBinding queues the binding of a device that its home node accepted, if the limits on new devices allow it.
@@ -67,4 +66,18 @@ func (p *pendingConn) mayRecord() bool {
 		g.metrics.bindings.WithLabelValues(string(reached)).Inc()
 	}
 	return reached == ""
+}
+
+// awayFrom returns how a session that begins at a node stands to the home of its device.
+func (p *pendingConn) awayFrom(at *fsm.Node) session.Away {
+	if p.decision.Instead != nil {
+		return session.AtStandby
+	}
+	switch home := p.decision.Home(); {
+	case home == nil, home == at, p.assigned: // where such a device came first is its home
+		return session.AtHome
+	case p.declined:
+		return session.Declined
+	}
+	return session.Fallback
 }

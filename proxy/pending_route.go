@@ -7,10 +7,11 @@ import (
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 	"github.com/turnout-mqtt/turnout/proxy/route"
+	"github.com/turnout-mqtt/turnout/proxy/session"
 )
 
 // maxShownID is how many bytes of a client identifier the list of sessions shows. Longer ones would fill the memory.
-const maxShownID = fsm.MaxKeyBytes
+const maxShownID = session.MaxClientID
 
 // route asks for a place, makes the device key and decides where the CONNECT goes. It returns false when the device was refused or has to wait.
 func (p *pendingConn) route(c *mqtt.Connect) bool {

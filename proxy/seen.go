@@ -9,7 +9,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/budget"
 	"github.com/turnout-mqtt/turnout/proxy/route"
+	"github.com/turnout-mqtt/turnout/proxy/session"
 )
 
 // What became of a confirmation, as metrics show it, besides recordFull, recordFailed and recordUnknown.
@@ -35,11 +37,11 @@ const seenWorkers = 1
 type seenWriter struct {
 	batchWriter
 	tables   *fsm.Tables
-	sessions *registry
+	sessions *session.Table
 	window   time.Duration // seenWindow
 }
 
-func newSeenWriter(t *fsm.Tables, sessions *registry, p Proposer, log *slog.Logger, results *prometheus.CounterVec) *seenWriter {
+func newSeenWriter(t *fsm.Tables, sessions *session.Table, p Proposer, log *slog.Logger, results *prometheus.CounterVec) *seenWriter {
 	w := &seenWriter{newBatchWriter("confirmations of bindings", p, log, results, seenWorkers), t, sessions, seenWindow}
 	w.command = func(b []fsm.Binding) fsm.Command {
 		keys := make([]fsm.DeviceKey, len(b))
@@ -75,28 +77,17 @@ func (w *seenWriter) follow(ctx context.Context) {
 // walk confirms the live sessions, spread evenly over the window. It begins after a random time, so that the gateways do not write at the same time,
 // and ends early when the next day begins. Sessions that begin meanwhile were confirmed at their CONNECT.
 func (w *seenWriter) walk(ctx context.Context, day fsm.Day) {
-	steps := w.sessions.entries()/scanBatch + 2 // one more for the random time before the first
-	pause := w.window / time.Duration(steps)
-	wait := rand.N(pause + 1)
-	batch := make([]*session, 0, scanBatch)
-	for after, left := uint64(0), true; left; left = after != 0 {
-		if !sleep(ctx, wait) {
+	steps := w.sessions.Len()/session.ScanBatch + 2
+	pause, perStep := w.window/time.Duration(steps), w.sessions.Len()/steps+1
+	wait, count := rand.N(pause+1), 0
+	for s := range w.sessions.Scan(0, false) {
+		stepBegins := count%perStep == 0 && count/perStep < steps // new sessions do not stretch the window
+		if stepBegins && (!budget.Sleep(ctx, wait) || w.tables.Topology().Day != day) {
 			return
 		}
-		wait = pause
-		topo := w.tables.Topology()
-		if topo.Day != day {
-			return
+		wait, count = pause, count+1
+		if d, ok := w.tables.Device(s.Key); ok && route.NeedsConfirmation(w.tables.Topology(), &d) {
+			w.enqueue(s.Key)
 		}
-		batch, after = w.sessions.scan(after, batch)
-		for _, s := range batch {
-			if s.key == "" {
-				continue
-			}
-			if d, ok := w.tables.Device(s.key); ok && route.NeedsConfirmation(topo, &d) {
-				w.enqueue(s.key)
-			}
-		}
-		clear(batch)
 	}
 }

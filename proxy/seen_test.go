@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/relay"
+	"github.com/turnout-mqtt/turnout/proxy/session"
 	"github.com/turnout-mqtt/turnout/test/harness/tables"
 )
 
@@ -91,20 +93,19 @@ func newTestGatewayWindow(t *testing.T, tb *tables.Tables, window time.Duration)
 func TestWalkKeepsItsTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tb := tables.New(t, fsm.Policy{Kind: fsm.PolicyRefuse})
-		w := newSeenWriter(tb.Tables, newRegistry(), tb, discardLog(), nil)
-		var all []*session
+		w := newSeenWriter(tb.Tables, session.NewTable(func(*session.Session, relay.Stats, *session.Ending) {}), tb, discardLog(), nil)
+		var all []*session.Session
 		for _, key := range numbered("d", 1500) {
-			s := &session{key: fsm.DeviceKey(key)}
-			w.sessions.add(s)
+			s := w.sessions.Adopt(session.Info{Key: fsm.DeviceKey(key)}, relay.Pair{})
 			all = append(all, s)
 		}
 		for _, s := range all[10:] {
-			w.sessions.remove(s)
+			s.SessionEnded(nil, relay.Stats{})
 		}
 		begin := time.Now()
 		w.walk(t.Context(), tb.Topology().Day)
 		if took := time.Since(begin); took > seenWindow || took < seenWindow/4 {
-			t.Errorf("a walk of %s over %d places, want at most %s", took, w.sessions.entries(), seenWindow)
+			t.Errorf("a walk of %s over %d places, want at most %s", took, w.sessions.Len(), seenWindow)
 		}
 	})
 }

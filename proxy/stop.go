@@ -3,7 +3,10 @@ package proxy
 import (
 	"context"
 
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/evict"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
+	"github.com/turnout-mqtt/turnout/proxy/session"
 )
 
 // Drain stops accepting devices and closes perSecond sessions a second. Connections in progress may still become sessions, and are closed then. Drain
@@ -13,9 +16,9 @@ func (g *Gateway) Drain(ctx context.Context, perSecond int, reference string) er
 	for _, ls := range g.loops {
 		ls.loop.Post(ls.hurry)
 	}
-	e := stopEnding(relay.CauseDrained, false)
-	e.reference = reference
-	return g.closer.closeAllAt(ctx, perSecond, e, func() bool { return g.pendingCount.Load() > 0 })
+	e := session.NewEnding(fsm.CloseDisconnect, relay.CauseDrained)
+	e.Reference = reference
+	return evict.CloseAll(ctx, g.sessions, perSecond, e, func() bool { return g.pendingCount.Load() > 0 })
 }
 
 // stopAccepting closes the listeners.
@@ -57,8 +60,7 @@ func (g *Gateway) end(opened bool) {
 		}
 		g.pending.Wait() // after this no session can begin
 		g.stopWriting()
-		_ = g.closer.closeAllAt(context.Background(), 0, stopEnding(relay.CauseShutdown, false), nil)
-		g.relaying.Wait()
+		_ = evict.CloseAll(context.Background(), g.sessions, 0, session.NewEnding(fsm.CloseDisconnect, relay.CauseShutdown), nil)
 	}
 	g.stopWriting()
 	g.brokers.Names.Close()

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/gobwas/ws"
-	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 )
@@ -164,21 +163,5 @@ func TestCloseOfTheGateway(t *testing.T) {
 	}
 	if x.results("shutting_down") != 1 || x.closed("shutdown", "yes") != 8 {
 		t.Errorf("%d shut down, %d sessions", x.results("shutting_down"), x.closed("shutdown", "yes"))
-	}
-}
-
-// TestEndsAreCountedFirst holds up a session that ends at the registry: by then it is counted, because Drain returns when the registry is empty.
-func TestEndsAreCountedFirst(t *testing.T) {
-	w, _ := oneCluster(t, testConfig())
-	c := w.connect(packet5("a"), accept5)
-	sh := &w.gw.sessions.shards[shardOfKey(sessionHash("a"))]
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
-	_ = c.Close()
-	eventually(t, "the count", func() bool {
-		return testutil.ToFloat64(w.gw.metrics.ends.WithLabelValues("device_end")) == 1 && w.gw.admission.Sessions() == 0
-	})
-	if w.gw.Sessions() != 1 {
-		t.Error("it had left the registry before")
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"testing"
-	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/test/harness/tables"
@@ -105,8 +104,8 @@ func TestTakeover(t *testing.T) {
 func TestTakeoverOfTwins(t *testing.T) {
 	t.Parallel()
 	x := newTwoGateways(t, func(*Config) {})
-	x.gws[1].gw.sessions.clock.ahead.Store(-time.Hour.Microseconds()) // until it hears of the other clock
-	x.gws[1].gw.sessions.clock.heard(x.gws[0].gw.Now())
+	x.gws[0].gw.sessions.Clock.Observe(x.gws[0].gw.Now() + 1<<44) // more than an hour ahead
+	x.gws[1].gw.sessions.Clock.Observe(x.gws[0].gw.Now())
 	for i := range 20 {
 		key := fmt.Sprint("twin-", i)
 		x.Assign(fsm.DeviceKey(key), "west")

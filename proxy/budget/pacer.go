@@ -1,6 +1,7 @@
 package budget
 
 import (
+	"context"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -37,5 +38,17 @@ func (p *Pacer) Wait(now time.Time) time.Duration {
 func (p *Pacer) Take(now time.Time) {
 	if p.limiter != nil {
 		p.limiter.ReserveN(now, 1) // AllowN would refuse when rounding leaves slightly less than one token
+	}
+}
+
+// Sleep waits for d. It returns false when ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+		return false
+	case <-timer.C:
+		return true
 	}
 }

@@ -1,9 +1,8 @@
-package proxy
+package evict
 
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -11,26 +10,22 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/health"
-	"github.com/turnout-mqtt/turnout/proxy/mqtt"
-	"github.com/turnout-mqtt/turnout/proxy/route"
+	"github.com/turnout-mqtt/turnout/proxy/session"
 	"github.com/turnout-mqtt/turnout/test/harness/tables"
 )
 
-// homecoming is a closer that sends devices home, with probes that succeed while up is set.
+// homecoming is a scheduler that sends devices home, with probes that succeed while up is set.
 type homecoming struct {
 	*closings
 	up atomic.Bool
 }
 
-// newHomecoming runs the closer until the test ends.
+// newHomecoming runs the scheduler until the test ends.
 func newHomecoming(t *testing.T) (h *homecoming, stop func()) {
 	h = &homecoming{closings: newClosings(t)}
 	probe := func(context.Context, *fsm.Cluster, fsm.Node) bool { return h.up.Load() }
-	nodes := health.NewWatcher(h.Tables.Tables, health.NewTracker(time.Now), probe, func() { notify(h.wake) })
-	v := &views{tables: h.Tables.Tables, log: slog.New(slog.DiscardHandler), changed: func(*route.View) {}}
-	h.returns = newReturns(v.get, nodes, func(key fsm.DeviceKey, at Place) {
-		h.Write(&fsm.Bind{Bindings: []fsm.Binding{{Key: key, Cluster: at.Cluster, Node: at.Node}}})
-	})
+	nodes := health.NewWatcher(h.Tables.Tables, health.NewTracker(time.Now), probe, h.Wake)
+	h.Nodes = nodes
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() { defer close(done); nodes.Run(ctx) }()
@@ -39,7 +34,7 @@ func newHomecoming(t *testing.T) (h *homecoming, stop func()) {
 }
 
 // stray connects devices that are bound to w1 to w2.
-func (h *homecoming) stray(prefix string, n int, why away) {
+func (h *homecoming) stray(prefix string, n int, why session.Away) {
 	for i := range n {
 		key := fsm.DeviceKey(fmt.Sprintf("%s-%d", prefix, i))
 		h.Assign(key, "west")
@@ -49,13 +44,12 @@ func (h *homecoming) stray(prefix string, n int, why away) {
 }
 
 // connectAway connects a device to w2.
-func (h *homecoming) connectAway(key fsm.DeviceKey, why away) {
-	s := &session{
-		key: key, version: 5, index: h.Index(), away: why, since: time.Now().UnixNano(),
-		place: Place{h.Topology().Cluster("west").ID, h.FindNode("west", "w2").ID},
+func (h *homecoming) connectAway(key fsm.DeviceKey, why session.Away) {
+	s := session.Info{
+		Key: key, Version: 5, Index: h.Index(), Away: why, Since: time.Now(),
+		Place: session.Place{Cluster: h.Topology().Cluster("west").ID, Node: h.FindNode("west", "w2").ID},
 	}
-	h.sessions.add(s)
-	h.added(s)
+	h.adopt(s)
 }
 
 // after wants a number of sessions with this prefix closed after a time.
@@ -72,7 +66,7 @@ func TestDevicesReturnHome(t *testing.T) {
 		h, stop := newHomecoming(t)
 		defer stop()
 		h.EditSpec(func(s *fsm.ClusterSpec) { s.ReturnsPerSecond = 5 })
-		h.stray("a", 100, awayFallback)
+		h.stray("a", 100, session.Fallback)
 		h.devices("stays", 3)
 		h.after(time.Minute, "", 0) // the home is down
 		h.up.Store(true)
@@ -110,13 +104,12 @@ func TestDevicesReturnFromTheStandby(t *testing.T) {
 		h.EditSpec(func(s *fsm.ClusterSpec) { s.ReturnsPerSecond, s.Standby = 5, "south" })
 		west, version := h.Topology().Cluster("west").ID, h.Topology().Cluster("west").Version
 		h.Write(&fsm.SwitchStandby{Cluster: "west", On: true, IfVersion: version})
-		at := Place{h.Topology().Cluster("south").ID, h.FindNode("south", "s1").ID}
+		at := session.Place{Cluster: h.Topology().Cluster("south").ID, Node: h.FindNode("south", "s1").ID}
 		for i := range 31 {
 			key := fsm.DeviceKey(fmt.Sprintf("d-%d", i))
 			h.Assign(key, "west")
-			s := &session{key: key, version: 5, index: h.Index(), away: awayStandby, instead: west, since: time.Now().UnixNano(), place: at}
-			h.sessions.add(s)
-			h.added(s)
+			s := session.Info{Key: key, Version: 5, Index: h.Index(), Away: session.AtStandby, StandbyOf: west, Since: time.Now(), Place: at}
+			h.adopt(s)
 		}
 		h.after(time.Hour, "d", 0)
 		h.Assign("d-30", "south")
@@ -135,15 +128,15 @@ func TestDevicesFollowTheirPin(t *testing.T) {
 		defer stop()
 		h.up.Store(true)
 		h.devices("a", 2)
-		h.ChangeDevice(fsm.DeviceChange{Key: "a-0", Pin: ptr(fsm.NodeName("w2"))})
-		h.ChangeDevice(fsm.DeviceChange{Key: "a-1", Pin: ptr(fsm.NodeName("w1"))})
+		h.ChangeDevice(fsm.DeviceChange{Key: "a-0", Pin: new(fsm.NodeName("w2"))})
+		h.ChangeDevice(fsm.DeviceChange{Key: "a-1", Pin: new(fsm.NodeName("w1"))})
 		h.after(time.Minute, "", 1)
 		if h.ended[0].key != "a-0" {
 			t.Errorf("%s was closed", h.ended[0].key)
 		}
 		h.connect("a-0", "w2")
-		h.ChangeDevice(fsm.DeviceChange{Key: "a-0", Pin: ptr(fsm.NodeName("w1"))}) // right after it was sent to w2
-		h.after(health.SteadyTime+maxWalkPause, "a-0", 2)
+		h.ChangeDevice(fsm.DeviceChange{Key: "a-0", Pin: new(fsm.NodeName("w1"))}) // right after it was sent to w2
+		h.after(health.SteadyTime+maxScanPause, "a-0", 2)
 	})
 }
 
@@ -153,12 +146,12 @@ func TestHomeRestartsOften(t *testing.T) {
 		h, stop := newHomecoming(t)
 		defer stop()
 		h.up.Store(true)
-		h.stray("a", 1, awayFallback)
-		h.after(health.SteadyTime+maxWalkPause, "a", 1)
+		h.stray("a", 1, session.Fallback)
+		h.after(health.SteadyTime+maxScanPause, "a", 1)
 		for i := range 5 {
 			h.after(time.Hour, "a", i+1)
-			h.connectAway("a-0", awayFallback)
-			h.after(health.SteadyTime+maxWalkPause, "a", i+2)
+			h.connectAway("a-0", session.Fallback)
+			h.after(health.SteadyTime+maxScanPause, "a", i+2)
 		}
 	})
 }
@@ -169,11 +162,11 @@ func TestUnwantedDeviceIsLeftAlone(t *testing.T) {
 		h, stop := newHomecoming(t)
 		defer stop()
 		h.up.Store(true)
-		h.stray("a", 1, awayDeclined)
+		h.stray("a", 1, session.Declined)
 		for i := range 4 { // it comes back to the other node each time
-			h.after(declinedPause<<i-10*time.Second, "a", i)
+			h.after(minBackoff<<i-10*time.Second, "a", i)
 			h.after(30*time.Second, "a", i+1)
-			h.connectAway("a-0", awayDeclined)
+			h.connectAway("a-0", session.Declined)
 		}
 	})
 }
@@ -193,7 +186,7 @@ func TestDevicesLeaveALostNode(t *testing.T) {
 		h.closing(10, false)
 		h.devices("a", 100)
 		h.connect("", "w1")
-		h.ChangeDevice(fsm.DeviceChange{Key: "a-99", Pin: ptr(fsm.NodeName("w1")), PinStrict: ptr(true)})
+		h.ChangeDevice(fsm.DeviceChange{Key: "a-99", Pin: new(fsm.NodeName("w1")), PinStrict: new(true)})
 		poll := time.Duration(fsm.DefaultSpec().PollSeconds) * time.Second
 		h.state("w1", fsm.NodeSuspect)
 		h.after(2*poll, "", 0)
@@ -205,10 +198,10 @@ func TestDevicesLeaveALostNode(t *testing.T) {
 		pass(2 * time.Second)
 		h.after(5*time.Second, "", h.closed("")+50)
 		h.after(time.Minute, "a", 99)
-		if h.closed("") != 100 || h.sessions.total.Load() != 2 {
-			t.Errorf("%d closed, %d left", h.closed(""), h.sessions.total.Load())
+		if h.closed("") != 100 || h.Sessions.Len() != 2 {
+			t.Errorf("%d closed, %d left", h.closed(""), h.Sessions.Len())
 		}
-		h.connectAway("a-1", awayFallback)
+		h.connectAway("a-1", session.Fallback)
 		h.Bind("a-1", "west", "w1")
 		h.after(time.Hour, "a-1", h.closed("a-1"))
 		before := h.closed("a-1")
@@ -222,7 +215,7 @@ func TestBrokersMoveADevice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, stop := newHomecoming(t)
 		defer stop()
-		h.stray("a", 1, awayDeclined)
+		h.stray("a", 1, session.Declined)
 		h.state("w1", fsm.NodeEvacuating)
 		h.after(time.Minute, "", 0)
 		h.state("w1", fsm.NodeUp)
@@ -232,30 +225,4 @@ func TestBrokersMoveADevice(t *testing.T) {
 			t.Errorf("its home is node %d", d.Binding)
 		}
 	})
-}
-
-// TestReturnThroughTheGateway restarts the home of a connected device.
-func TestReturnThroughTheGateway(t *testing.T) {
-	t.Parallel()
-	w := tables.New(t, fsm.Policy{Kind: fsm.PolicyCluster, Cluster: "west"})
-	one, two := newBroker(t, "one"), newBroker(t, "two")
-	w.AddCluster("west", 1, one.change(), two.change())
-	x := newTestGatewayWith(t, w, testConfig(), func(g *Gateway) {
-		g.steady.Probe, g.steady.SteadyAfter = g.brokers.AcceptsDevices, time.Millisecond
-	})
-	key := x.keyAt("west", "one")
-	_ = x.connect(packet5(key), accept5).Close()
-	eventually(t, "a binding", func() bool { d, _ := w.Device(fsm.DeviceKey(key)); return d.Binding != 0 })
-	addr := one.addr()
-	one.stop()
-	c := x.connect(packet5(key), accept5)
-	one.listen(addr)
-	expectEnd(t, c, nil) // after a DISCONNECT, some clients would not connect again
-	x.connect(packet5(key), accept5)
-	if ids := one.ids(); ids[len(ids)-1] != key {
-		t.Errorf("the device is not at home, which saw %q", ids)
-	}
-	if got := two.seen()[0].got(); string(got) != string(mqtt.ClientDisconnect(mqtt.V5)) {
-		t.Errorf("the other node got %x", got)
-	}
 }

@@ -1,4 +1,4 @@
-package proxy
+package evict
 
 import (
 	"fmt"
@@ -9,6 +9,7 @@ import (
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/health"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
+	"github.com/turnout-mqtt/turnout/proxy/session"
 )
 
 func (c *closings) drain(node fsm.NodeName, mode fsm.CloseMode, perSecond uint32) {
@@ -29,7 +30,7 @@ func TestDrainEmptiesANode(t *testing.T) {
 		}
 		c.connect("east", "e1")
 		c.drain("w1", fsm.CloseDisconnect, 20)
-		pass(2 * orderDelay)
+		pass(orderDelay)
 		c.restart()
 		time.Sleep(5 * time.Second)
 		c.about("", 51)
@@ -104,7 +105,7 @@ func TestDrainLeavesPinnedDevices(t *testing.T) {
 		c := newClosings(t)
 		defer c.begin()()
 		c.Assign("pinned", "west")
-		c.ChangeDevice(fsm.DeviceChange{Key: "pinned", Pin: ptr(fsm.NodeName("w1"))})
+		c.ChangeDevice(fsm.DeviceChange{Key: "pinned", Pin: new(fsm.NodeName("w1"))})
 		c.connect("pinned", "w1")
 		c.devices("dev", 3)
 		c.drain("w1", fsm.CloseDisconnect, 0)
@@ -112,8 +113,8 @@ func TestDrainLeavesPinnedDevices(t *testing.T) {
 		if len(c.ended) != 3 || c.closed("dev") != 3 {
 			t.Errorf("closed: %v", c.ended)
 		}
-		c.ChangeDevice(fsm.DeviceChange{Key: "pinned", Pin: ptr(fsm.NodeName(""))})
-		pass(2 * watchPause)
+		c.ChangeDevice(fsm.DeviceChange{Key: "pinned", Pin: new(fsm.NodeName(""))})
+		pass(2 * pinPause)
 		if c.closed("pinned") != 1 {
 			t.Error("the device stays although its pin is gone")
 		}
@@ -125,12 +126,11 @@ func TestDrainFindsLateSessions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClosings(t)
 		defer c.begin()()
-		late := &session{key: "late", index: c.Index(), place: Place{c.Topology().Cluster("west").ID, c.FindNode("west", "w1").ID}}
+		late := session.Info{Key: "late", Index: c.Index(), Place: session.Place{Cluster: c.Topology().Cluster("west").ID, Node: c.FindNode("west", "w1").ID}}
 		c.drain("w1", fsm.CloseDisconnect, 0)
 		time.Sleep(time.Hour)
-		c.sessions.add(late)
-		c.added(late)
-		pass(maxWalkPause)
+		c.adopt(late)
+		pass(maxScanPause)
 		if c.closed("late") != 1 {
 			t.Error("still on the draining node")
 		}
@@ -143,8 +143,8 @@ func TestDrainStopsInTheMiddle(t *testing.T) {
 		c := newClosings(t)
 		c.devices("dev", 100)
 		c.closing(fsm.MaxRate, false)
-		end := c.order
-		c.order = func(s *session, e relay.Ending) {
+		end := c.Sessions.EndRelay
+		c.Sessions.EndRelay = func(s *session.Session, e relay.Ending) {
 			end(s, e)
 			if len(c.ended) == 7 {
 				c.closing(fsm.MaxRate, true)
@@ -152,7 +152,7 @@ func TestDrainStopsInTheMiddle(t *testing.T) {
 		}
 		c.drain("w1", fsm.ClosePlain, 0)
 		for now, i := time.Now(), 0; i < 10; i++ {
-			c.step(t.Context(), now)
+			c.runStep(t.Context(), now)
 			now = now.Add(orderDelay)
 		}
 		if len(c.ended) != 7 {
@@ -180,7 +180,7 @@ func TestDrainLooksWhetherOthersAnswer(t *testing.T) {
 		h.after(time.Hour, "dev", h.closed("dev"))
 		h.up.Store(true)
 		h.after(2*time.Minute, "dev", 100)
-		if h.returns.nodes.Watched() > 0 {
+		if h.Nodes.(*health.Watcher).Watched() > 0 {
 			t.Error("the other node is probed although no device goes there")
 		}
 	})

@@ -1,4 +1,4 @@
-package proxy
+package evict
 
 import (
 	"bytes"
@@ -13,13 +13,16 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
+	"github.com/turnout-mqtt/turnout/proxy/route"
+	"github.com/turnout-mqtt/turnout/proxy/session"
+	"github.com/turnout-mqtt/turnout/test/harness/await"
 	"github.com/turnout-mqtt/turnout/test/harness/tables"
 )
 
-// closings is a closer over tables with the clusters west and east, and a relay that ends sessions at once. The tests run it in a synctest bubble.
+// closings is a scheduler over tables with the clusters west and east, and a relay that ends sessions at once. The tests run it in a synctest bubble.
 type closings struct {
 	*tables.Tables
-	*closer
+	*Scheduler
 	t       *testing.T
 	started time.Time
 
@@ -39,12 +42,18 @@ func newClosings(t *testing.T) *closings {
 	w.AddCluster("west", 1, tables.Up("w1", "h:1"), tables.Up("w2", "h:2"))
 	w.AddCluster("east", 1, tables.Up("e1", "h:3"))
 	c := &closings{Tables: w, t: t, started: time.Now()}
-	c.closer = newCloser(w.Tables, newRegistry())
-	c.order = func(s *session, e relay.Ending) {
+	c.Scheduler = New(Options{
+		Tables: w.Tables, Sessions: session.NewTable(func(*session.Session, relay.Stats, *session.Ending) {}), Nodes: answeringNodes{},
+		View: func() *route.View { v, _ := route.NextView(nil, w.Topology()); return v },
+		Bind: func(s *session.Session) {
+			w.Write(&fsm.Bind{Bindings: []fsm.Binding{{Key: s.Key, Cluster: s.Place.Cluster, Node: s.Place.Node}}})
+		},
+	})
+	c.Sessions.EndRelay = func(s *session.Session, e relay.Ending) {
 		c.mu.Lock()
-		c.ended = append(c.ended, closedSession{s.key, time.Since(c.started), e.Cause, e.ToUpstream != nil})
+		c.ended = append(c.ended, closedSession{s.Key, time.Since(c.started), e.Cause, e.ToUpstream != nil})
 		c.mu.Unlock()
-		c.sessions.remove(s)
+		s.SessionEnded(nil, relay.Stats{})
 	}
 	return c
 }
@@ -56,25 +65,23 @@ func (c *closings) restart() {
 	c.started = time.Now()
 }
 
-// begin runs the closer until the returned function is called.
+// begin runs the scheduler until the returned function is called.
 func (c *closings) begin() (stop func()) {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var wg sync.WaitGroup
-	wg.Go(func() { c.run(ctx) })
+	wg.Go(func() { c.Run(ctx) })
 	synctest.Wait()
 	return func() { cancel(); wg.Wait() }
 }
 
 // connect enters a session at a place that its device's record names now.
-func (c *closings) connect(key fsm.DeviceKey, node fsm.NodeName) *session {
+func (c *closings) connect(key fsm.DeviceKey, node fsm.NodeName) *session.Session {
 	cluster := "west"
 	if node[0] == 'e' {
 		cluster = "east"
 	}
-	s := &session{key: key, version: 5, index: c.Index(), place: Place{c.Topology().Cluster(fsm.ClusterName(cluster)).ID, c.FindNode(fsm.ClusterName(cluster), node).ID}}
-	c.sessions.add(s)
-	c.added(s)
-	return s
+	s := session.Info{Key: key, Version: 5, Index: c.Index(), Place: session.Place{Cluster: c.Topology().Cluster(fsm.ClusterName(cluster)).ID, Node: c.FindNode(fsm.ClusterName(cluster), node).ID}}
+	return c.adopt(s)
 }
 
 // devices connects n devices to west.
@@ -92,7 +99,7 @@ func (c *closings) devices(prefix string, n int) (keys []fsm.DeviceKey) {
 func (c *closings) move(keys []fsm.DeviceKey, order *fsm.CloseOrder) {
 	cmd := &fsm.PutDevices{Close: order}
 	for _, key := range keys {
-		cmd.Changes = append(cmd.Changes, fsm.DeviceChange{Key: key, Cluster: ptr(fsm.ClusterName("east"))})
+		cmd.Changes = append(cmd.Changes, fsm.DeviceChange{Key: key, Cluster: new(fsm.ClusterName("east"))})
 	}
 	c.Write(cmd)
 }
@@ -133,9 +140,9 @@ func TestOrderCloses(t *testing.T) {
 		c.move(moved, &fsm.CloseOrder{Mode: fsm.CloseDisconnect})
 		synctest.Wait()
 		c.connect(moved[1], "e1")
-		c.Write(&fsm.PutDevices{Changes: []fsm.DeviceChange{{Key: "stays-0", Pin: ptr(fsm.NodeName("w2"))}}, Close: &fsm.CloseOrder{Mode: fsm.ClosePlain}})
-		c.Write(&fsm.PutDevices{Changes: []fsm.DeviceChange{{Key: "stays-1", Blocked: ptr(true)}}}) // at its next CONNECT
-		pass(maxWalkPause)
+		c.Write(&fsm.PutDevices{Changes: []fsm.DeviceChange{{Key: "stays-0", Pin: new(fsm.NodeName("w2"))}}, Close: &fsm.CloseOrder{Mode: fsm.ClosePlain}})
+		c.Write(&fsm.PutDevices{Changes: []fsm.DeviceChange{{Key: "stays-1", Blocked: new(true)}}}) // at its next CONNECT
+		pass(maxScanPause)
 		if len(c.ended) != 4 || c.closed("moved") != 3 || c.closed("stays-0") != 1 {
 			t.Errorf("closed: %v", c.ended)
 		}
@@ -145,12 +152,12 @@ func TestOrderCloses(t *testing.T) {
 			}
 		}
 		c.move([]fsm.DeviceKey{"late"}, &fsm.CloseOrder{Mode: fsm.ClosePlain})
-		pass(maxWalkPause)
-		if c.closed("late") != 1 || c.sessions.get(late.id) != nil {
+		pass(maxScanPause)
+		if c.closed("late") != 1 || c.Sessions.Get(late.ID) != nil {
 			t.Error("a device that had no record is not closed")
 		}
-		if c.sessions.total.Load() != 4 {
-			t.Errorf("%d left", c.sessions.total.Load())
+		if c.Sessions.Len() != 4 {
+			t.Errorf("%d left", c.Sessions.Len())
 		}
 	})
 }
@@ -175,7 +182,7 @@ func TestClosingIsPaced(t *testing.T) {
 		c.mu.Lock()
 		c.ended = nil
 		c.mu.Unlock()
-		time.Sleep(maxWalkPause)
+		time.Sleep(maxScanPause)
 		c.mu.Lock()
 		c.ended = nil
 		c.mu.Unlock()
@@ -211,7 +218,7 @@ func TestStopSwitch(t *testing.T) {
 		synctest.Wait()
 		at := c.closed("")
 		for range 12 {
-			c.close(c.connect("hand", "w1").id, fsm.ClosePlain, relay.CauseClosed)
+			c.Request(c.connect("hand", "w1").ID, fsm.ClosePlain, relay.CauseClosed)
 		}
 		pass(time.Hour)
 		if n := c.closed("dev"); n != at {
@@ -234,18 +241,18 @@ func TestStopInTheMiddle(t *testing.T) {
 		c := newClosings(t)
 		keys := c.devices("dev", 100)
 		c.closing(fsm.MaxRate, false) // bursts of more than all of them
-		end := c.order
-		c.order = func(s *session, e relay.Ending) {
+		end := c.Sessions.EndRelay
+		c.Sessions.EndRelay = func(s *session.Session, e relay.Ending) {
 			end(s, e)
 			if len(c.ended) == 7 {
 				c.closing(fsm.MaxRate, true)
 			}
 		}
 		c.move(keys, &fsm.CloseOrder{Mode: fsm.ClosePlain})
-		if c.step(t.Context(), time.Now()); len(c.ended) > 0 {
+		if c.runStep(t.Context(), time.Now()); len(c.ended) > 0 {
 			t.Error("an order is followed before the other gateways can have it")
 		}
-		c.step(t.Context(), time.Now().Add(orderDelay))
+		c.runStep(t.Context(), time.Now().Add(orderDelay))
 		if len(c.ended) != 7 {
 			t.Errorf("%d closed, stopped after 7", len(c.ended))
 		}
@@ -259,7 +266,7 @@ func TestOrderTakenBackOrChanged(t *testing.T) {
 		back, changed := c.devices("back", 100), c.devices("changed", 100)
 		c.move(back, &fsm.CloseOrder{Mode: fsm.ClosePlain, PerSecond: 1})
 		c.move(changed, &fsm.CloseOrder{Mode: fsm.ClosePlain, PerSecond: 1})
-		time.Sleep(maxWalkPause)
+		time.Sleep(maxScanPause)
 		c.move(back, nil)
 		c.move(changed, &fsm.CloseOrder{Mode: fsm.CloseDisconnect, PerSecond: 50})
 		synctest.Wait()
@@ -290,9 +297,9 @@ func TestStreamOfOrders(t *testing.T) {
 			if i < len(keys) {
 				c.move(keys[i:i+1], &fsm.CloseOrder{Mode: fsm.ClosePlain})
 			}
-			pause := c.step(t.Context(), now)
-			if c.walked != seen {
-				walks, seen = walks+1, c.walked
+			pause := c.runStep(t.Context(), now)
+			if c.scannedOrders != seen {
+				walks, seen = walks+1, c.scannedOrders
 			}
 			if now.Sub(began) > orderDelay+minPause && len(c.ended) == 0 {
 				t.Error("the first orders wait")
@@ -308,8 +315,8 @@ func TestStreamOfOrders(t *testing.T) {
 		if walks < 2 || walks > 7 {
 			t.Errorf("%d walks in 5 s of orders", walks)
 		}
-		if pause := c.step(t.Context(), now); pause != idlePause {
-			t.Errorf("a closer that has nothing to do wakes after %s", pause)
+		if pause := c.runStep(t.Context(), now); pause != idlePause {
+			t.Errorf("a scheduler that has nothing to do wakes after %s", pause)
 		}
 	})
 }
@@ -320,12 +327,11 @@ func TestSessionAddedBehindTheWalk(t *testing.T) {
 		c := newClosings(t)
 		defer c.begin()()
 		c.Assign("dev", "west")
-		s := &session{key: "dev", index: c.Index(), place: Place{c.Topology().Cluster("west").ID, c.FindNode("west", "w1").ID}}
+		s := session.Info{Key: "dev", Index: c.Index(), Place: session.Place{Cluster: c.Topology().Cluster("west").ID, Node: c.FindNode("west", "w1").ID}}
 		c.move([]fsm.DeviceKey{"dev"}, &fsm.CloseOrder{Mode: fsm.ClosePlain})
 		synctest.Wait()
-		c.sessions.add(s)
-		c.added(s)
-		pass(maxWalkPause)
+		c.adopt(s)
+		pass(maxScanPause)
 		if len(c.ended) != 1 {
 			t.Error("still at the wrong place")
 		}
@@ -348,10 +354,10 @@ func TestRestoreCloses(t *testing.T) {
 			other.Assign("anybody", "west")
 		}
 		other.Write(&fsm.PutDevices{
-			Changes: []fsm.DeviceChange{{Key: keys[1], Cluster: ptr(fsm.ClusterName("east"))}}, Close: &fsm.CloseOrder{Mode: fsm.ClosePlain},
+			Changes: []fsm.DeviceChange{{Key: keys[1], Cluster: new(fsm.ClusterName("east"))}}, Close: &fsm.CloseOrder{Mode: fsm.ClosePlain},
 		})
 		restore(t, c.Tables.Tables, other.Tables)
-		pass(maxWalkPause)
+		pass(maxScanPause)
 		if len(c.ended) != 1 || c.ended[0].key != keys[1] {
 			t.Errorf("closed: %v", c.ended)
 		}
@@ -365,14 +371,14 @@ func TestCloseByHand(t *testing.T) {
 		c.AddGateway(1)
 		c.AddGateway(2) // each closes half
 		c.closing(20, false)
-		if c.close(4711, fsm.ClosePlain, relay.CauseClosed) {
+		if c.Request(4711, fsm.ClosePlain, relay.CauseClosed) {
 			t.Error("there is no such session")
 		}
-		var all []*session
+		var all []*session.Session
 		for range 60 {
 			all = append(all, c.connect("hand", "w1"))
 		}
-		if !c.close(all[0].id, fsm.CloseNextConnect, relay.CauseClosed) || all[0].state.Load() != closingNot {
+		if !c.Request(all[0].ID, fsm.CloseNextConnect, relay.CauseClosed) || len(c.requests.endings) > 0 {
 			t.Error("closed though not before the next CONNECT")
 		}
 		c.move(c.devices("moved", 40), &fsm.CloseOrder{Mode: fsm.CloseDisconnect})
@@ -383,7 +389,7 @@ func TestCloseByHand(t *testing.T) {
 		c.mu.Unlock()
 		for range 2 { // the second time for nothing
 			for _, s := range all {
-				if !c.close(s.id, fsm.CloseDisconnect, relay.CauseDuplicate) {
+				if !c.Request(s.ID, fsm.CloseDisconnect, relay.CauseDuplicate) {
 					t.Error("a live session is not found")
 				}
 			}
@@ -393,7 +399,7 @@ func TestCloseByHand(t *testing.T) {
 		c.about("hand", 20)
 		time.Sleep(8 * time.Second)
 		c.about("", 100)
-		if c.close(all[0].id, fsm.CloseDisconnect, relay.CauseDuplicate) {
+		if c.Request(all[0].ID, fsm.CloseDisconnect, relay.CauseDuplicate) {
 			t.Error("a session that has ended is found")
 		}
 		for _, e := range c.ended {
@@ -416,7 +422,7 @@ func TestCloseAllAt(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			c.connect("late", "w1") // was being connected
 		})
-		if err := c.closeAllAt(t.Context(), 100, stopEnding(relay.CauseDrained, false), nil); err != nil {
+		if err := CloseAll(t.Context(), c.Sessions, 100, session.NewEnding(fsm.CloseDisconnect, relay.CauseDrained), nil); err != nil {
 			t.Error(err)
 		}
 		late.Wait()
@@ -428,7 +434,7 @@ func TestCloseAllAt(t *testing.T) {
 				t.Fatalf("number %d closed after %s", i, e.after)
 			}
 		}
-		if err := c.closeAllAt(t.Context(), 1, stopEnding(relay.CauseDrained, false), nil); err != nil {
+		if err := CloseAll(t.Context(), c.Sessions, 1, session.NewEnding(fsm.CloseDisconnect, relay.CauseDrained), nil); err != nil {
 			t.Error(err)
 		}
 	})
@@ -440,18 +446,18 @@ func TestCloseAllAtEnds(t *testing.T) {
 		for range 100 {
 			c.connect("dev", "w1")
 		}
-		c.order = func(*session, relay.Ending) {} // none of them comes to its end
+		c.Sessions.EndRelay = func(*session.Session, relay.Ending) {} // none of them comes to its end
 		ctx, cancel := context.WithTimeout(t.Context(), 10100*time.Millisecond)
 		defer cancel()
-		if err := c.closeAllAt(ctx, 5, stopEnding(relay.CauseDrained, false), nil); err == nil {
+		if err := CloseAll(ctx, c.Sessions, 5, session.NewEnding(fsm.CloseDisconnect, relay.CauseDrained), nil); err == nil {
 			t.Error("returned while sessions are left")
 		}
 		told := 0
-		c.order = func(*session, relay.Ending) { told++ }
+		c.Sessions.EndRelay = func(*session.Session, relay.Ending) { told++ }
 		now := time.Now()
 		ctx, cancel = context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := c.closeAllAt(ctx, 0, stopEnding(relay.CauseShutdown, false), nil); err == nil || time.Since(now) != time.Second {
+		if err := CloseAll(ctx, c.Sessions, 0, session.NewEnding(fsm.CloseDisconnect, relay.CauseShutdown), nil); err == nil || time.Since(now) != time.Second {
 			t.Error("did not wait for the sessions")
 		}
 		if told != 49 {
@@ -467,7 +473,7 @@ func TestCloserConcurrently(t *testing.T) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
-	wg.Go(func() { c.run(ctx) })
+	wg.Go(func() { c.Run(ctx) })
 	c.closing(fsm.MaxRate, false)
 	var work sync.WaitGroup
 	for loop := range 3 {
@@ -478,7 +484,7 @@ func TestCloserConcurrently(t *testing.T) {
 				s := c.connect(key, "w1")
 				c.move([]fsm.DeviceKey{key}, &fsm.CloseOrder{Mode: fsm.ClosePlain})
 				if i%10 == 0 {
-					c.close(s.id, fsm.ClosePlain, relay.CauseClosed)
+					c.Request(s.ID, fsm.ClosePlain, relay.CauseClosed)
 				}
 			}
 		})
@@ -486,11 +492,11 @@ func TestCloserConcurrently(t *testing.T) {
 	work.Go(func() {
 		for i := range 50 {
 			c.AddGateway(i % 3)
-			c.sessions.counts()
+			c.Sessions.Counts()
 		}
 	})
 	work.Wait()
-	eventually(t, "all closed", func() bool { return c.sessions.total.Load() == 0 })
+	await.True(t, "all closed", func() bool { return c.Sessions.Len() == 0 })
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.ended) != 900 {
@@ -521,3 +527,23 @@ type snapshotSink struct{ bytes.Buffer }
 func (*snapshotSink) ID() string    { return "memory" }
 func (*snapshotSink) Close() error  { return nil }
 func (*snapshotSink) Cancel() error { return nil }
+
+// adopt adds a session without connections.
+func (c *closings) adopt(info session.Info) *session.Session {
+	s := c.Sessions.Adopt(info, relay.Pair{})
+	c.Added(s)
+	return s
+}
+
+// answeringNodes answer probes, and are never steady.
+type answeringNodes struct{}
+
+func (answeringNodes) Watch(map[fsm.NodeID]fsm.ClusterID) {}
+func (answeringNodes) Answers(fsm.NodeID) bool            { return true }
+func (answeringNodes) Steady(fsm.NodeID) bool             { return false }
+
+// pass lets virtual time pass until all goroutines wait.
+func pass(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}

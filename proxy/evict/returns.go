@@ -1,0 +1,89 @@
+package evict
+
+import (
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/route"
+	"github.com/turnout-mqtt/turnout/proxy/session"
+)
+
+const (
+	// minBackoff is how long a device stays away after its home declined it or a return failed. It doubles each time.
+	minBackoff = time.Minute
+	maxBackoff = 24 * time.Hour
+	// maxSentHome is the number of devices whose returns are remembered.
+	maxSentHome = 100_000
+)
+
+// returns is the policy for devices that are away from their home node, or at a standby that is not needed any more.
+type returns struct {
+	view func() *route.View
+	bind func(*session.Session)
+	sent map[uint64]sentHome // by hash of the device key
+}
+
+type sentHome struct {
+	at    int64 // Unix time in nanoseconds
+	times uint8 // in a row; all but the last one failed
+}
+
+func (r *returns) checkAway(c *candidate) (decision, bool) {
+	home := r.findHome(c)
+	if _, ordered := checkOrder(c); home == nil || ordered { // an order has its own rate and ending
+		return decision{}, false
+	}
+	cluster := c.topo.ClusterOfNode(home.ID)
+	if cluster == nil || cluster.Spec.ReturnRate() == 0 {
+		return decision{}, false
+	}
+	d := decision{ending: silentEnding(), group: uint32(cluster.ID), perSecond: cluster.Spec.ReturnRate(), home: home.ID}
+	if c.Away() == session.AtStandby {
+		d.home = 0 // the leader has seen the cluster work
+	}
+	if failed := r.countFailures(c); c.Away() == session.Declined || c.Away() != session.AtHome && failed > 0 {
+		d.notBefore = c.Since().Add(min(maxBackoff, minBackoff<<failed))
+	}
+	return d, true
+}
+
+// findHome returns the node that a device belongs on, nil if its session may stay.
+func (r *returns) findHome(c *candidate) *fsm.Node {
+	view, away := r.view(), c.Away() != session.AtHome
+	switch {
+	case c.Key == "", !away && c.record.Version <= c.Index: // its routing knew the record
+		return nil
+	case away && c.record.Cluster == c.Place.Cluster && view.Evicted(&c.record) != nil:
+		r.bind(c.Session) // the brokers moved it before this gateway learned of their evacuation
+		return nil
+	case c.Away() == session.AtStandby:
+		return view.BackFrom(c.StandbyOf(), &c.record, c.Index)
+	}
+	if home := view.Home(c.Place.Cluster, &c.record, session.KeyHash(c.Key), away); home != nil && home.ID != c.Place.Node {
+		return home
+	}
+	return nil
+}
+
+// countFailures returns how often in a row the device was sent home and came back elsewhere at once.
+func (r *returns) countFailures(c *candidate) uint8 {
+	if last := r.sent[session.KeyHash(c.Key)]; c.Since().UnixNano()-last.at < int64(minBackoff) {
+		return last.times
+	}
+	return 0
+}
+
+func (r *returns) rememberReturn(c *candidate) {
+	if len(r.sent) >= maxSentHome {
+		clear(r.sent)
+	}
+	r.sent[session.KeyHash(c.Key)] = sentHome{c.now.UnixNano(), min(r.countFailures(c)+1, 16)}
+}
+
+func homeIsSteady(_ *candidate, d *decision, nodes Nodes, watch map[fsm.NodeID]fsm.ClusterID) bool {
+	if d.home == 0 {
+		return true
+	}
+	watch[d.home] = fsm.ClusterID(d.group)
+	return nodes.Steady(d.home)
+}

@@ -1,0 +1,84 @@
+package proxy
+
+import (
+	"errors"
+	"net/netip"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/relay"
+	"github.com/turnout-mqtt/turnout/proxy/session"
+	"github.com/turnout-mqtt/turnout/proxy/websocket"
+)
+
+// These types of package session are part of the API of Gateway.
+type (
+	Place         = session.Place
+	SessionFilter = session.Filter
+	Moment        = session.Moment
+	Begun         = session.Begun
+	DeviceHash    = session.DeviceHash
+)
+
+// SessionInfo describes one session.
+type SessionInfo struct {
+	ID       uint64 // unique on this gateway while it runs
+	Key      fsm.DeviceKey
+	ClientID string
+	Cluster  fsm.ClusterID
+	Node     fsm.NodeID
+	Listener string
+	Remote   netip.AddrPort // address of the device, from the PROXY header if there was one; not valid when unknown
+	Since    time.Time      // when the gateway accepted the connection
+	Version  byte           // MQTT protocol level: 3, 4 or 5
+	// FromDevice and ToDevice are bytes so far.
+	FromDevice, ToDevice uint64
+	Begun                Moment // orders the sessions of a device
+}
+
+// Sessions returns the number of sessions.
+func (g *Gateway) Sessions() int { return g.sessions.Connected() }
+
+// SessionCounts returns the number of sessions by cluster and node.
+func (g *Gateway) SessionCounts() map[Place]int { return g.sessions.Counts() }
+
+// ListSessions returns a page of sessions as [session.Table.List] does. Any goroutine may call it.
+func (g *Gateway) ListSessions(f SessionFilter, after uint64, limit int) (page []SessionInfo, next uint64) {
+	sessions, next := g.sessions.List(f, after, limit)
+	page = make([]SessionInfo, len(sessions))
+	for i, s := range sessions {
+		page[i] = SessionInfo{
+			ID: s.ID, Key: s.Key, ClientID: s.ClientID(), Cluster: s.Place.Cluster, Node: s.Place.Node, Begun: s.Begun,
+			Listener: g.cfg.Listeners[s.Listener].Name, Remote: s.Remote(), Since: s.Since(), Version: byte(s.Version),
+		}
+		page[i].FromDevice, page[i].ToDevice = s.Bytes()
+	}
+	return page, next
+}
+
+// CloseSession asks for the end of a session and reports whether it exists. The session ends as soon as the fleet's closing rate allows; while
+// closing is stopped, it waits. Any goroutine may call it.
+func (g *Gateway) CloseSession(id uint64, mode fsm.CloseMode, why CloseReason) bool {
+	return g.evictions.Request(id, mode, relay.Cause(why))
+}
+
+// CloseReason is the reason for closing a session.
+type CloseReason relay.Cause
+
+// The reasons.
+const (
+	CloseAsked     = CloseReason(relay.CauseClosed)
+	CloseDuplicate = CloseReason(relay.CauseDuplicate)
+)
+
+// sessionEnded counts and logs the end of a session, on its loop. ending is nil unless the gateway asked for the end.
+func (g *Gateway) sessionEnded(s *session.Session, st relay.Stats, ending *session.Ending) {
+	reason := st.Cause.String()
+	if v, ok := errors.AsType[*websocket.Violation](st.Err); ok {
+		reason = v.Reason
+	}
+	g.metrics.ends.WithLabelValues(reason).Inc()
+	g.noteEnd(s, reason, st.Cause)
+	countClosed(g.metrics.closed, s, st, ending)
+	g.admission.Leave()
+}
