@@ -17,6 +17,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/listen"
 )
 
 // Options are what an API is made of. Tables, Proposer, Gateways, Router, Commander, Sessions, Drainer and Remover are needed, the rest may be left out.
@@ -62,10 +63,12 @@ type Options struct {
 	Audit      *slog.Logger          // of audit lines; nil means Logger
 	Registerer prometheus.Registerer // for the API's own series
 	Gatherer   prometheus.Gatherer   // behind /metrics; nil serves an empty one
+	Listen     listen.Func           // nil: bind new sockets
 }
 
 // API is the admin API of one gateway.
 type API struct {
+	listen        listen.Func
 	config        Config
 	tables        *fsm.Tables
 	proposer      Proposer
@@ -153,7 +156,7 @@ func New(o Options) (*API, error) {
 		freshness: o.Freshness, snapshots: o.Snapshots, nodeFailures: o.NodeFailures, alarms: o.Alarms, connections: o.Connections, events: o.Events, stored: o.StoredSessions,
 		certificates: o.Certificates, checker: o.ClusterChecker, series: o.Series, rules: o.Rules, moves: o.Moves,
 		checkIdentity: o.CheckIdentity, ready: o.Ready, log: o.Logger, audit: o.Audit, gatherer: o.Gatherer,
-		metrics: NewMetrics(o.Registerer), now: time.Now, mux: chi.NewMux(),
+		metrics: NewMetrics(o.Registerer), now: time.Now, mux: chi.NewMux(), listen: o.Listen,
 		hostMustBeLocal: o.Config.TokensFile == "" && !o.Config.Insecure,
 		slots:           make(chan struct{}, maxRequests),
 		eventStreams:    make(chan struct{}, maxEventStreams),

@@ -23,6 +23,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/webhook"
 	"github.com/turnout-mqtt/turnout/proxy"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
+	"github.com/turnout-mqtt/turnout/proxy/listen"
 )
 
 // Options are what a Node gets from the process around it.
@@ -31,6 +32,7 @@ type Options struct {
 	Registerer prometheus.Registerer // needed: every part registers its metrics there
 	Gatherer   prometheus.Gatherer   // needed: what /metrics serves
 	Release    string                // version of the binary
+	Listen     listen.Func           // supplies all listening sockets except those of gossip; nil: bind new ones
 }
 
 // Node is one gateway.
@@ -87,7 +89,7 @@ func New(c Config, o Options) (*Node, error) {
 	n.peer, err = peer.New(peer.Options{
 		Config: c.Peer, DataDir: c.DataDir, Name: c.Name, Zone: c.Zone, Release: o.Release, APIAddress: c.advertisedAPI(),
 		Tables: n.tables, Seed: fsm.Settings{Identity: c.Bootstrap.Identity, Unknown: *c.Bootstrap.policy()},
-		Calls: calls, Logger: part("peer"), Registerer: o.Registerer,
+		Calls: calls, Listen: o.Listen, Logger: part("peer"), Registerer: o.Registerer,
 	})
 	if err != nil {
 		return nil, err
@@ -135,6 +137,7 @@ func New(c Config, o Options) (*Node, error) {
 		},
 		Registry:   n.registry,
 		Elsewhere:  n.webhook.Elsewhere(),
+		Listen:     o.Listen,
 		Everywhere: func(ctx context.Context) { _, _ = n.peer.WaitAll(ctx, n.tables.Index()) }, // a gateway that lags is not waited for again
 	})
 	if err != nil {
@@ -150,7 +153,7 @@ func New(c Config, o Options) (*Node, error) {
 	n.api, err = api.New(api.Options{
 		Config: c.API, Tables: n.tables, Proposer: n.peer, Gateways: gateways{n.tables, n.peer.Status, n.ready, n.fleet.NodeFailures, o.Release, n.gateway.Sessions}, Router: router{n.gateway, n.tables},
 		Commander: commander{n.commander, n.tables, n.gateway, n.fleet}, Sessions: n.fleet, Drainer: n.fleet, Freshness: n.peer, NodeFailures: n.fleet, Alarms: n.fleet, Certificates: n.fleet, Connections: n.fleet, Events: n.fleet, Series: n.fleet, Snapshots: snapshots{n.peer}, Remover: n.peer, CheckIdentity: checkIdentity, Ready: n.ready,
-		Logger: part("api"), Audit: o.Logger.With("part", "audit"), Registerer: o.Registerer, Gatherer: o.Gatherer,
+		Logger: part("api"), Audit: o.Logger.With("part", "audit"), Registerer: o.Registerer, Gatherer: o.Gatherer, Listen: o.Listen,
 		ClusterChecker: checker{upstream.NewChecker(guard)}, StoredSessions: storedSessions{n.commander}, Rules: rules{n.tables}, Moves: n.moves,
 		DataDir: c.DataDir,
 	})

@@ -20,6 +20,7 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/event"
 	"github.com/turnout-mqtt/turnout/proxy/evict"
 	"github.com/turnout-mqtt/turnout/proxy/health"
+	"github.com/turnout-mqtt/turnout/proxy/listen"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
 	"github.com/turnout-mqtt/turnout/proxy/route"
 	"github.com/turnout-mqtt/turnout/proxy/session"
@@ -47,10 +48,12 @@ type Options struct {
 	Logger     *slog.Logger          // nil: no logs
 	Registerer prometheus.Registerer // nil: metrics are not registered
 	Now        func() time.Time      // clock for cool-downs, retries and names; nil: time.Now
+	Listen     listen.Func           // nil: bind new sockets
 }
 
 // Gateway is the data plane of one process.
 type Gateway struct {
+	listen      listen.Func
 	cfg         Config
 	log         *slog.Logger
 	tables      *fsm.Tables
@@ -132,7 +135,7 @@ func New(cfg Config, o Options) (*Gateway, error) {
 		return nil, err
 	}
 	g := &Gateway{
-		cfg: cfg, log: o.Logger, tables: o.Tables, mayPlace: o.MayPlace, caughtUp: o.CaughtUp, metrics: m, health: health.NewTracker(o.Now),
+		cfg: cfg, listen: o.Listen, log: o.Logger, tables: o.Tables, mayPlace: o.MayPlace, caughtUp: o.CaughtUp, metrics: m, health: health.NewTracker(o.Now),
 		bindings: newBindingWriter(o.Proposer, o.Logger, m.bindings), ruleBinds: newRuleBindingWriter(o.Proposer, o.Logger, m.bindings),
 		lingerTime: lingerTime, retries: budget.NewRetries(o.Now), traffic: &trafficCounters{loops: runtime.GOMAXPROCS(0)},
 		descriptors: descriptors(), begun: make(chan []Begun, begunQueued), elsewhere: o.Elsewhere,

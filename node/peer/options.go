@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/listen"
 )
 
 // Options are what a Peer is made from. Config, DataDir, Name and Tables are required.
@@ -31,6 +32,7 @@ type Options struct {
 	Now        func() time.Time
 	Logger     *slog.Logger          // nil: none
 	Registerer prometheus.Registerer // nil: metrics are kept and not registered
+	Listen     listen.Func           // nil: bind new sockets
 }
 
 // Timing holds the timers. It exists for tests and demonstrations in one process; the zero value is right for a network. A zero field

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/turnout-mqtt/turnout/proxy/listen"
 )
 
 const (
@@ -20,6 +22,8 @@ type ListenOptions struct {
 	// DeferAccept leaves a connection with the kernel until its first byte has come, or a second has passed
 	// (TCP_DEFER_ACCEPT; Linux only). It is for listeners where the peer speaks first.
 	DeferAccept bool
+	Listen      listen.Func // nil: bind a new socket
+	Name        string      // for Listen
 }
 
 // Listener accepts connections onto the loops of a group.
@@ -44,7 +48,7 @@ type Listener struct {
 func (g *Group) Listen(ctx context.Context, address string, o ListenOptions, accept func(*Conn), failed func(error, time.Duration)) (*Listener, error) {
 	config := net.ListenConfig{KeepAliveConfig: g.opts.keepAlive()}
 	config.SetMultipathTCP(false) // its sockets cost more and take few of the options
-	nl, err := config.Listen(ctx, "tcp", address)
+	nl, err := o.Listen.Open(ctx, o.Name, address, &config)
 	if err != nil {
 		return nil, err
 	}

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/node/peer/liblog"
-
 	"github.com/turnout-mqtt/turnout/node/peer/wire"
+	"github.com/turnout-mqtt/turnout/proxy/listen"
 )
 
 // Limits of connections. A cluster of 50 gateways needs a few hundred.
@@ -72,9 +72,8 @@ func (c *peerConn) Close() error {
 }
 
 // Listen listens on the address of a port.
-func Listen(ctx context.Context, address string) (net.Listener, error) {
-	lc := net.ListenConfig{KeepAliveConfig: keepAlive, Control: socketOptions}
-	l, err := lc.Listen(ctx, "tcp", address)
+func Listen(ctx context.Context, sockets listen.Func, address string) (net.Listener, error) {
+	l, err := sockets.Open(ctx, "peer", address, &net.ListenConfig{KeepAliveConfig: keepAlive, Control: socketOptions})
 	if err != nil {
 		return nil, fmt.Errorf("listen peer: %w", err)
 	}
