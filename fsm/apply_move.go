@@ -15,6 +15,9 @@ func (t *Tables) applyStartMove(index uint64, c *StartMove) Result {
 	if c.Spec.Listed {
 		m.State = MoveListing
 	}
+	if c.EvenRing {
+		t.switchToEvenRing(index, c.Spec.To)
+	}
 	t.moves = t.moves.with(m)
 	return Result{Version: index, Move: m.ID}
 }
@@ -31,7 +34,7 @@ func (c *StartMove) check(topo *Topology, open []*Move) error {
 		switch {
 		case from == nil:
 			return invalid("from", "no such cluster")
-		case s.Rebalance && from.Spec.NotSticky:
+		case s.Rebalance && from.Spec.NotSticky && !c.EvenRing:
 			return invalid("from", "its devices have no node of their own, because the cluster is not sticky: there is nothing to rebalance")
 		case s.FromNode != "":
 			if _, ok := from.NodeByName(s.FromNode); !ok {

@@ -32,6 +32,9 @@ func (c *StartMove) describeMove(before, after moveLog) Change {
 		d.add("cluster", string(s.From), string(s.To))
 		d.add("from_node", "", string(s.FromNode))
 	}
+	if c.EvenRing {
+		d.add("ring.algorithm", strconv.Itoa(RingAlgorithm1), strconv.Itoa(RingAlgorithm2))
+	}
 	d.add("devices", "", numberText(m.Progress.Total))
 	d.add("prefix", "", string(s.Prefix))
 	d.add("pattern", "", s.Pattern)

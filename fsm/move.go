@@ -102,6 +102,8 @@ type StartMove struct {
 	Total  uint32   `cbor:"2,keyasint"` // devices that its plan has found
 	By     string   `cbor:"3,keyasint,omitempty"`
 	Millis int64    `cbor:"4,keyasint"` // Unix time
+	// EvenRing switches the cluster of a rebalance to RingAlgorithm2 before any device moves. A revert keeps that ring.
+	EvenRing bool `cbor:"5,keyasint,omitempty"`
 }
 
 // MoveAction is what a ChangeMove does.

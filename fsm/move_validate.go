@@ -19,7 +19,13 @@ func (*MoveDevices) Kind() Kind { return KindMoveDevices }
 // Kind implements Command.
 func (*MarkMoveDevices) Kind() Kind { return KindMarkMoveDevices }
 
-func (*StartMove) features() Features       { return FeaturesThird }
+func (c *StartMove) features() Features {
+	if c.EvenRing {
+		return FeaturesFourth
+	}
+	return FeaturesThird
+}
+
 func (*ChangeMove) features() Features      { return FeaturesThird }
 func (*MoveDevices) features() Features     { return FeaturesThird }
 func (*MarkMoveDevices) features() Features { return FeaturesThird }
@@ -28,6 +34,9 @@ func (*MarkMoveDevices) features() Features { return FeaturesThird }
 func (c *StartMove) Validate() error {
 	if c.By != "" && !validText(c.By, MaxAuthorBytes) {
 		return invalid("by", "must be at most %d bytes", MaxAuthorBytes)
+	}
+	if c.EvenRing && !c.Spec.Rebalance {
+		return invalid("kind", "only a rebalance changes the hash ring")
 	}
 	return c.Spec.Validate()
 }

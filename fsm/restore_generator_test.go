@@ -178,7 +178,7 @@ func (o operator) makePutCluster() Command {
 		Credential: orZero(o, "env:KEY"), ManagementCA: orZero(o, "file:/ca.pem"),
 		PollSeconds: pick[uint32](g, 1, 3600), RemoveAfter: pick[uint32](g, 2, 1000), Port: 1883,
 		Addresses: map[NodeName]string{o.nodeName(): "10.0.0.1:1883"}, Weight: o.pickRate(),
-		Ring: DefaultSpec().Ring,
+		Ring: pick(g, DefaultSpec().Ring, FeaturesThird.NewClusterRing(), FeaturesFourth.NewClusterRing()),
 		Channel: ChannelSpec{
 			Credential: orZero(o, "env:CHANNEL"), Topic: "to/{key}", QoS: uint8(o.IntN(2)),
 			ExpirySeconds: o.pickRate(), MaxBytes: 1 << 20,
@@ -299,7 +299,9 @@ func (o operator) makeStartMove() Command {
 	if s.Rebalance = s.From == s.To; !s.Rebalance && o.oneIn(2) {
 		s.FromNode, s.Listed = orZero(o, o.pickNode(from).Name), o.oneIn(2)
 	}
-	return &StartMove{Spec: s, Total: o.Uint32N(60), By: orZero(o, "ops"), Millis: o.pickTime()}
+	return &StartMove{
+		Spec: s, Total: o.Uint32N(60), By: orZero(o, "ops"), Millis: o.pickTime(), EvenRing: s.Rebalance && o.oneIn(2),
+	}
 }
 
 func (o operator) makeChangeMove() Command {

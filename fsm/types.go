@@ -89,6 +89,9 @@ type ClusterSpec struct {
 
 // features returns the level that the spec belongs to.
 func (s *ClusterSpec) features() Features {
+	if s.Ring.Algorithm == RingAlgorithm2 {
+		return FeaturesFourth
+	}
 	if s.Standby != "" {
 		return FeaturesThird
 	}
@@ -124,18 +127,6 @@ type UpstreamTLS struct {
 	CA         string `cbor:"2,keyasint,omitempty"` // "env:NAME" or "file:/path" of PEM certificates to trust; empty: the system's
 	Insecure   bool   `cbor:"3,keyasint,omitempty"` // take any certificate
 }
-
-// RingSpec fixes the consistent hash of a cluster. All gateways must compute the same owners, so every input of the
-// computation is replicated here (buraksezer/consistent v1 with xxhash64 is algorithm 1).
-type RingSpec struct {
-	Algorithm   uint8  `cbor:"1,keyasint"`
-	Partitions  uint32 `cbor:"2,keyasint"` // at least 20 for each possible member
-	Replication uint32 `cbor:"3,keyasint"` // points of one member on the ring
-	LoadPercent uint32 `cbor:"4,keyasint"` // bound of a member's share of the mean, 110–200
-}
-
-// RingAlgorithm1 is buraksezer/consistent v1.0.0 over xxhash64.
-const RingAlgorithm1 = 1
 
 // ChannelSpec says how commands reach the devices of a cluster.
 type ChannelSpec struct {

@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// DefaultSpec returns the spec that an operator's words are laid over.
+// DefaultSpec returns the spec that an operator's words are laid over. Its ring has the defaults of RingAlgorithm1; a
+// cluster that names no ring gets [Features.NewClusterRing].
 func DefaultSpec() ClusterSpec {
 	return ClusterSpec{
 		Driver: DriverEMQX, PollSeconds: 5, RemoveAfter: 12, Port: 1883, Weight: 1,
@@ -103,20 +104,6 @@ func (s *ClusterSpec) validateUpstream() error {
 	}
 	if s.NodeConnectsPerSecond > MaxRate {
 		return invalid("node_connects_per_second", "must be 0 to %d", MaxRate)
-	}
-	return nil
-}
-
-func (r *RingSpec) validate() error {
-	switch {
-	case r.Algorithm != RingAlgorithm1:
-		return invalid("ring.algorithm", "must be %d", RingAlgorithm1)
-	case r.Partitions < 20*MaxClusterNodes || r.Partitions > 65536:
-		return invalid("ring.partitions", "must be %d to 65536", 20*MaxClusterNodes)
-	case r.Replication < 1 || r.Replication > 1000:
-		return invalid("ring.replication", "must be 1 to 1000")
-	case r.LoadPercent < 110 || r.LoadPercent > 200:
-		return invalid("ring.load_percent", "must be 110 to 200")
 	}
 	return nil
 }

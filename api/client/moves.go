@@ -75,6 +75,7 @@ type MovePlan struct {
 	NodesUp   int            `json:"nodes_up" doc:"Nodes of the target that are up"`
 	LeftOut   map[string]int `json:"left_out,omitempty" doc:"Devices that match but stay, by reason. pinned: an operator pinned them to a node. rule: a routing rule leads them elsewhere. moving: another move has them. unknown: there is no record. elsewhere: not in the cluster of from. at_target: they are there"`
 	Warnings  []string       `json:"warnings,omitempty"`
+	NewRing   bool           `json:"new_ring,omitempty" doc:"The rebalance switches the cluster to the even hash ring, also if no device moves"`
 	Refusal   string         `json:"refusal,omitempty" doc:"Why the move would not start; absent: it would"`
 	Coverage
 }

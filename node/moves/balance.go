@@ -1,7 +1,10 @@
 package moves
 
 import (
+	"cmp"
 	"context"
+	"maps"
+	"slices"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/route"
@@ -14,20 +17,33 @@ type balance struct {
 	above map[fsm.NodeID]int // devices above the share of a node, below 0 if it lacks some; nodes that take no devices are not in it
 }
 
-func newBalance(ctx context.Context, tables *fsm.Tables, c *fsm.Cluster) (*balance, error) {
+// newBalance counts the devices of each node. ruleOf returns the rule that keeps a device out of the rebalance, or nil.
+func newBalance(
+	ctx context.Context, tables *fsm.Tables, c *fsm.Cluster, ruleOf func(*fsm.Device) *fsm.Rule,
+) (*balance, error) {
 	owner, err := route.Owners(c)
 	if err != nil {
 		return nil, fsm.NewError(fsm.CodeConflict, "from", "the hash ring of the cluster cannot be built")
 	}
 	b := &balance{owner: owner, above: map[fsm.NodeID]int{}}
-	for i := range c.Nodes {
-		if c.Nodes[i].Takes() {
-			b.above[c.Nodes[i].ID] = 0
+	if c.Spec.NotSticky { // its devices follow the ring by themselves
+		return b, nil
+	}
+	taking := map[fsm.NodeName]fsm.NodeID{}
+	for _, n := range c.Nodes {
+		if n.Takes() {
+			b.above[n.ID], taking[n.Name] = 0, n.ID
 		}
 	}
-	total := 0
+	total, held := 0, map[fsm.NodeID]int{}
 	err = eachDevice(ctx, tables, "", fsm.DeviceFilter{Cluster: c.ID}, func(d *fsm.Device) {
-		at := d.Binding
+		at, rule := cmp.Or(d.Pin, d.Binding), ruleOf(d)
+		if rule != nil {
+			if rule.Cluster != c.Name {
+				return // it leaves the cluster when it connects again
+			}
+			at = cmp.Or(taking[rule.Node], at)
+		}
 		if at == 0 { // such as one that is on its way
 			if n := owner(d.Key); n != nil {
 				at = n.ID
@@ -36,12 +52,33 @@ func newBalance(ctx context.Context, tables *fsm.Tables, c *fsm.Cluster) (*balan
 		if _, ok := b.above[at]; ok {
 			b.above[at]++
 			total++
+			if d.Pin != 0 || rule != nil {
+				held[at]++
+			}
 		}
 	})
-	for id, n := range b.above {
-		b.above[id] = n - total/len(b.above)
+	share := computeShare(total, len(b.above), held)
+	for id := range b.above {
+		b.above[id] -= max(share, held[id])
 	}
 	return b, err
+}
+
+// computeShare returns how many devices a node should have. A node on which pins and rules hold more than that keeps
+// those, and the other nodes share the rest.
+func computeShare(devices, nodes int, held map[fsm.NodeID]int) int {
+	for _, n := range slices.Backward(slices.Sorted(maps.Values(held))) {
+		if n > devices/nodes {
+			devices, nodes = devices-n, nodes-1
+		}
+	}
+	return devices / max(1, nodes)
+}
+
+// needsEvenRing reports whether a move is a rebalance of a cluster that does not have the even ring yet.
+func needsEvenRing(topo *fsm.Topology, spec *fsm.MoveSpec) bool {
+	c := topo.Cluster(spec.To)
+	return spec.Rebalance && c != nil && c.Spec.Ring.Algorithm != fsm.RingAlgorithm2
 }
 
 // takes reports whether a device is to go, and counts it as gone.

@@ -34,7 +34,7 @@ func (w *worker) fill(ctx context.Context, m *fsm.Move, n int) error {
 			s.selector = newReturns(w.tables, m)
 		} else {
 			var err error
-			if s.selector, err = newSelector(ctx, w.tables, &m.Spec); err != nil {
+			if s.selector, err = newSelector(ctx, w.tables, &m.Spec, false); err != nil {
 				s.selector = nil
 				return err
 			}

@@ -18,6 +18,7 @@ const maxAsked = 200_000
 // plan is what the records say about a move that has not started.
 type plan struct {
 	spec      fsm.MoveSpec
+	evenRing  bool // see fsm.StartMove
 	devices   int
 	leftOut   map[verdict]int
 	uncertain int
@@ -54,14 +55,16 @@ func (m *Moves) newPlan(ctx context.Context, spec fsm.MoveSpec, keys []string, a
 	if len(keys) > fsm.MaxMoveKeys {
 		return nil, fsm.NewError(fsm.CodeInvalid, "keys", "at most %d devices in one move; split the list, or select the devices by cluster, prefix or pattern", fsm.MaxMoveKeys)
 	}
-	if err := (&fsm.StartMove{Spec: spec}).Check(m.tables); err != nil {
+	topo := m.tables.Topology()
+	evenRing := needsEvenRing(topo, &spec) && topo.Features >= fsm.FeaturesFourth
+	if err := (&fsm.StartMove{Spec: spec, EvenRing: evenRing}).Check(m.tables); err != nil {
 		return nil, err
 	}
-	s, err := newSelector(ctx, m.tables, &spec)
+	s, err := newSelector(ctx, m.tables, &spec, evenRing)
 	if err != nil {
 		return nil, planError(err)
 	}
-	p := &plan{spec: spec, leftOut: map[verdict]int{}}
+	p := &plan{spec: spec, evenRing: evenRing, leftOut: map[verdict]int{}}
 	var sample []fsm.DeviceKey
 	add := func(d *fsm.Device) {
 		v := s.judge(d)
@@ -108,7 +111,7 @@ func (m *Moves) eachListed(ctx context.Context, keys []string, p *plan, visit fu
 	open := slices.DeleteFunc(slices.Clone(m.tables.Moves()), func(m *fsm.Move) bool { return !m.State.Open() || m.Spec.Listed })
 	others := make([]*selector, 0, len(open))
 	for _, o := range open {
-		if s, err := newSelector(ctx, m.tables, &o.Spec); err == nil {
+		if s, err := newSelector(ctx, m.tables, &o.Spec, false); err == nil {
 			s.id, s.balance = o.ID, nil
 			others = append(others, s)
 		}
@@ -185,8 +188,8 @@ func (m *Moves) PlanMove(ctx context.Context, in client.MoveSpec) (client.MovePl
 	if to == nil {
 		return client.MovePlan{}, fsm.NewError(fsm.CodeInvalid, "to", "no such cluster")
 	}
-	out := client.MovePlan{Devices: p.devices, Connected: p.connected, Room: roomIn(m.tables, to), NodesUp: to.NodesTaking()}
-	if p.devices == 0 {
+	out := client.MovePlan{Devices: p.devices, Connected: p.connected, Room: roomIn(m.tables, to), NodesUp: to.NodesTaking(), NewRing: p.evenRing}
+	if p.devices == 0 && !p.evenRing {
 		out.Refusal = "nothing to move"
 	}
 	if opens := opening(p.spec.Window, time.Now()); !opens.IsZero() {
@@ -219,6 +222,11 @@ func (m *Moves) PlanMove(ctx context.Context, in client.MoveSpec) (client.MovePl
 }
 
 func (p *plan) warnings(topo *fsm.Topology, to *fsm.Cluster) (out []string) {
+	if p.evenRing {
+		out = append(out, "the cluster gets the even hash ring: devices without a binding may get another node when they connect again")
+	} else if needsEvenRing(topo, &p.spec) {
+		out = append(out, "the cluster keeps its uneven hash ring; rebalance it again when all gateways are upgraded")
+	}
 	if p.uncertain > 0 {
 		out = append(out, fmt.Sprintf("%d of the devices may be led elsewhere by a routing rule, which depends on how they connect", p.uncertain))
 	}

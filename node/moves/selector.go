@@ -37,8 +37,9 @@ type selector struct {
 	uncertain int // devices that a routing rule may lead elsewhere
 }
 
-// newSelector needs a spec that the tables took. The error is an *fsm.Error, or that of ctx.
-func newSelector(ctx context.Context, tables *fsm.Tables, spec *fsm.MoveSpec) (*selector, error) {
+// newSelector needs a spec that the tables took. The error is an *fsm.Error, or that of ctx. evenRing is for the plan of a
+// rebalance that will switch the ring.
+func newSelector(ctx context.Context, tables *fsm.Tables, spec *fsm.MoveSpec, evenRing bool) (*selector, error) {
 	topo := tables.Topology()
 	s := &selector{spec: spec, topo: topo, open: map[fsm.MoveID]bool{}}
 	for _, m := range tables.Moves() {
@@ -69,8 +70,11 @@ func newSelector(ctx context.Context, tables *fsm.Tables, spec *fsm.MoveSpec) (*
 		id, _ := route.ParseIdentity(topo.Settings.Identity) // without one, nothing is certain
 		s.rules = route.NewForecaster(id, rules)
 	}
+	if evenRing {
+		to = to.WithEvenRing()
+	}
 	if spec.Rebalance {
-		s.balance, err = newBalance(ctx, tables, to)
+		s.balance, err = newBalance(ctx, tables, to, s.findHoldingRule)
 	}
 	return s, err
 }
@@ -117,15 +121,35 @@ func (s *selector) ruled(d *fsm.Device) bool {
 	if s.rules == nil {
 		return false
 	}
+	if s.spec.Rebalance && s.findHoldingRule(d) != nil {
+		return true
+	}
 	r, certain := s.rules.Rule(d)
 	switch {
 	case !certain:
 		s.uncertain++
 	case r == nil || r.Action != fsm.RuleCluster:
-	case s.spec.Rebalance:
-		return r.Node != ""
 	default:
 		return r.Cluster != s.spec.To
 	}
 	return false
+}
+
+// findHoldingRule returns the rule because of which a rebalance would disconnect a device in vain, or nil. Such a rule
+// names a node or another cluster, or refuses the device.
+func (s *selector) findHoldingRule(d *fsm.Device) *fsm.Rule {
+	if s.rules == nil {
+		return nil
+	}
+	r, certain := s.rules.Rule(d)
+	if !certain {
+		r = s.topo.RuleOf(d.Tenant)
+		if removed := r == nil && d.Tenant.RuleHash() != 0; removed || !d.Tenant.Known() {
+			r = s.rules.RuleAtBinding(s.topo.ClusterByID(s.to), d)
+		}
+	}
+	if r == nil || r.Action == fsm.RuleContinue || r.Cluster == s.spec.To && r.Node == "" {
+		return nil
+	}
+	return r
 }

@@ -17,10 +17,10 @@ func (m *Moves) StartMove(ctx context.Context, in client.MoveSpec, by *fsm.Autho
 	if err != nil {
 		return client.Move{}, fsm.Result{}, err
 	}
-	if p.devices == 0 {
+	if p.devices == 0 && !p.evenRing {
 		return client.Move{}, fsm.Result{}, p.nothing()
 	}
-	start := &fsm.StartMove{Spec: p.spec, Total: uint32(p.devices), Millis: time.Now().UnixMilli()}
+	start := &fsm.StartMove{Spec: p.spec, Total: uint32(p.devices), Millis: time.Now().UnixMilli(), EvenRing: p.evenRing}
 	var cmd fsm.Command = start
 	if by != nil {
 		start.By = by.Token

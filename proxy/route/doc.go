@@ -6,7 +6,7 @@
 //	identity.go  client identifier, user name and password of the CONNECT → device key
 //	view.go      topology of the replicated tables → immutable [View] with the hash ring of each cluster
 //	rings.go     builds the rings that a view lacks, away from the event loops
-//	ring.go      hash of the device key → nodes of one cluster, in order
+//	ring.go      hash of the device key → nodes of one cluster, in order; ring_even.go and ring_table.go have the algorithms
 //	decide.go    view and device record → [Decision]: the cluster and the nodes to try, or the reason to refuse
 //	explain.go   the same decision in sentences for people
 //

@@ -109,11 +109,13 @@ func NeedsConfirmation(topo *fsm.Topology, dev *fsm.Device) bool {
 // Owners returns a function that finds the home of devices of a cluster that have no binding: the first node of the ring that may be one, nil for none.
 func Owners(c *fsm.Cluster) (owner func(fsm.DeviceKey) *fsm.Node, err error) {
 	cv := newClusterView(nil, c)
-	members, _ := ringMembers(c)
-	r, err := buildRing(c.Spec.Ring, members)
-	if err != nil {
-		return nil, err
+	if cv.state == ringWaiting {
+		members, _ := ringMembers(c)
+		r, err := buildRing(c.Spec.Ring, members)
+		if err != nil {
+			return nil, err
+		}
+		cv.setRing(r)
 	}
-	cv.setRing(r)
 	return func(key fsm.DeviceKey) *fsm.Node { return cv.owner(KeyHash([]byte(key))) }, nil
 }

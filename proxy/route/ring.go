@@ -15,12 +15,13 @@ type ring struct {
 	spec    fsm.RingSpec
 	members []fsm.NodeID // ascending
 	owners  []uint16     // partition → index into members
+	seeds   []uint64     // of the members, in place of owners: see ring_even.go
 }
 
 // KeyHash returns the hash that places a device key on every ring.
 func KeyHash(key []byte) uint64 { return xxhash.Sum64(key) }
 
-// buildRing computes the owners. members must be in ascending order; without members the ring is nil.
+// buildRing computes the owners for fsm.RingAlgorithm1. members must be in ascending order; without members the ring is nil.
 func buildRing(spec fsm.RingSpec, members []fsm.NodeID) (*ring, error) {
 	if len(members) == 0 {
 		return nil, nil
@@ -43,6 +44,10 @@ func (r *ring) madeOf(spec fsm.RingSpec, members []fsm.NodeID) bool {
 // walk calls visit with the index of each member once, until visit returns false. It begins with the owner of the hash's partition and goes on with
 // the owners of the partitions that follow.
 func (r *ring) walk(hash uint64, visit func(member int) bool) {
+	if r.seeds != nil {
+		r.walkByScore(hash, visit)
+		return
+	}
 	var seen [(fsm.MaxClusterNodes + 63) / 64]uint64
 	left := len(r.members)
 	n := uint64(len(r.owners))

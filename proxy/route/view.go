@@ -97,10 +97,15 @@ func (v *View) index() {
 }
 
 // newClusterView returns the view of a cluster with the old ring, which is out of date if the ring's inputs have changed.
+// An even ring is cheap enough to be made at once.
 func newClusterView(old *clusterView, c *fsm.Cluster) *clusterView {
 	members, placing := ringMembers(c)
 	cv := &clusterView{cluster: c, placing: placing}
 	if len(members) == 0 {
+		return cv
+	}
+	if c.Spec.Ring.Algorithm == fsm.RingAlgorithm2 {
+		cv.setRing(newEvenRing(c, members))
 		return cv
 	}
 	var r *ring
