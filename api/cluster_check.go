@@ -23,6 +23,7 @@ func (a *API) registerClusterCheck() {
 
 type checkClusterInput struct {
 	ClusterPath
+	RevisionParams
 	Body client.ClusterSpec
 	host string // by which the client reaches this gateway
 }
@@ -35,7 +36,8 @@ func (in *checkClusterInput) Resolve(ctx huma.Context) []error {
 
 func (a *API) checkCluster(ctx context.Context, in *checkClusterInput) (*answer[client.ClusterCheck], error) {
 	index := a.tables.Index()
-	cmd := fsm.PutCluster{Name: fsm.ClusterName(in.Cluster), Spec: specFrom(&in.Body)}
+	name, revision := fsm.ClusterName(in.Cluster), knownRevision[client.ClusterSpec](ctx, in.RevisionParams)
+	cmd := fsm.PutCluster{Name: name, Spec: mergeSpec(a.tables.Topology(), name, in.Body, revision)}
 	if err := cmd.Validate(); err != nil {
 		return nil, err
 	}

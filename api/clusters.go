@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 
@@ -17,7 +18,7 @@ type ClusterPath struct {
 func (a *API) registerClusters() {
 	register(a, RoleRead, read("list-clusters", "/v1/clusters", "List the broker clusters"), a.listClusters)
 	register(a, RoleRead, read("get-cluster", "/v1/clusters/{cluster}", "Get a broker cluster"), a.getCluster)
-	register(a, RoleAdmin, op("put-cluster", http.MethodPut, "/v1/clusters/{cluster}", "Add a broker cluster or replace its settings; fields that are missing in the body get their default"), a.putCluster)
+	register(a, RoleAdmin, op("put-cluster", http.MethodPut, "/v1/clusters/{cluster}", "Add a broker cluster or replace its settings; fields that are missing in the body get their default, except the ring and fields that the client cannot know"), a.putCluster)
 	register(a, RoleAdmin, op("delete-cluster", http.MethodDelete, "/v1/clusters/{cluster}", "Remove a broker cluster; refused while a device or the policy uses it"), a.deleteCluster)
 }
 
@@ -43,6 +44,7 @@ type putClusterInput struct {
 	ClusterPath
 	CreateParams
 	WriteParams
+	RevisionParams
 	Body client.ClusterSpec
 }
 
@@ -51,12 +53,21 @@ func (a *API) putCluster(ctx context.Context, in *putClusterInput) (*answer[clie
 	if p != nil {
 		return nil, p
 	}
-	name := fsm.ClusterName(in.Cluster)
-	var before uint64
-	if c := a.tables.Topology().Cluster(name); c != nil {
-		before = c.Version
+	name, revision := fsm.ClusterName(in.Cluster), knownRevision[client.ClusterSpec](ctx, in.RevisionParams)
+	return a.writeMerged(ctx, mergedWrite{
+		version: func(topo *fsm.Topology) uint64 { return clusterVersion(topo, name) },
+		command: func(topo *fsm.Topology, ifVersion *uint64) fsm.Command {
+			return &fsm.PutCluster{Name: name, Spec: mergeSpec(topo, name, in.Body, revision), IfVersion: ifVersion}
+		},
+	}, in.WriteParams, want)
+}
+
+// clusterVersion returns 0 for a cluster that does not exist.
+func clusterVersion(topo *fsm.Topology, name fsm.ClusterName) uint64 {
+	if c := topo.Cluster(name); c != nil {
+		return c.Version
 	}
-	return a.write(ctx, &fsm.PutCluster{Name: name, Spec: specFrom(&in.Body), IfVersion: want}, in.WriteParams, before, want != nil)
+	return 0
 }
 
 type deleteClusterInput struct {
@@ -71,10 +82,7 @@ func (a *API) deleteCluster(ctx context.Context, in *deleteClusterInput) (*answe
 		return nil, p
 	}
 	name := fsm.ClusterName(in.Cluster)
-	var before uint64
-	if c := a.tables.Topology().Cluster(name); c != nil {
-		before = c.Version
-	}
+	before := clusterVersion(a.tables.Topology(), name)
 	return a.write(ctx, &fsm.RemoveCluster{Name: name, IfVersion: want}, in.WriteParams, before, want != nil)
 }
 
@@ -93,7 +101,41 @@ func (a *API) clusterJSON(c *fsm.Cluster) client.Cluster {
 	}
 }
 
-// specFrom returns the defaults with the fields of the request on top.
+// mergeSpec returns the spec that a cluster has after a PUT by a client of this revision.
+func mergeSpec(topo *fsm.Topology, name fsm.ClusterName, sent client.ClusterSpec, revision int) fsm.ClusterSpec {
+	var storedRing fsm.RingSpec
+	if stored := topo.Cluster(name); stored != nil {
+		sent, storedRing = keepLaterFields(sent, specJSON(&stored.Spec), revision), stored.Spec.Ring
+	}
+	s := specFrom(&sent)
+	s.Ring = cmp.Or(storedRing, topo.Features.NewClusterRing())
+	if sent.Ring != nil && *sent.Ring != (client.RingSpec{}) {
+		s.Ring = ringFrom(sent.Ring, storedRing)
+	}
+	return s
+}
+
+// ringFrom returns the ring that a request names.
+func ringFrom(in *client.RingSpec, stored fsm.RingSpec) fsm.RingSpec {
+	defaults := fsm.DefaultSpec().Ring
+	r := defaults
+	if setTo(&r.Algorithm, in.Algorithm); r.Algorithm == fsm.RingAlgorithm2 {
+		r = fsm.RingSpec{Algorithm: fsm.RingAlgorithm2}
+	}
+	setTo(&r.Partitions, in.Partitions)
+	setTo(&r.Replication, in.Replication)
+	setTo(&r.LoadPercent, in.LoadPercent)
+	if r.Algorithm == fsm.RingAlgorithm2 && stored.Algorithm == fsm.RingAlgorithm2 && r != stored {
+		// A program that knows only algorithm 1 read the spec, set a parameter and sent the rest back.
+		return fsm.RingSpec{
+			Algorithm: fsm.RingAlgorithm1, Partitions: cmp.Or(r.Partitions, defaults.Partitions),
+			Replication: cmp.Or(r.Replication, defaults.Replication), LoadPercent: cmp.Or(r.LoadPercent, defaults.LoadPercent),
+		}
+	}
+	return r
+}
+
+// specFrom returns the defaults with the fields of the request on top, except for the ring.
 func specFrom(in *client.ClusterSpec) fsm.ClusterSpec {
 	s := fsm.DefaultSpec()
 	set(&s.Driver, in.Driver)
@@ -108,12 +150,6 @@ func specFrom(in *client.ClusterSpec) fsm.ClusterSpec {
 		for name, addr := range in.Addresses {
 			s.Addresses[fsm.NodeName(name)] = addr
 		}
-	}
-	if r := in.Ring; r != nil {
-		setTo(&s.Ring.Algorithm, r.Algorithm)
-		setTo(&s.Ring.Partitions, r.Partitions)
-		setTo(&s.Ring.Replication, r.Replication)
-		setTo(&s.Ring.LoadPercent, r.LoadPercent)
 	}
 	if c := in.Channel; c != nil {
 		s.Channel.Kind, s.Channel.URL, s.Channel.Credential = c.Kind, c.URL, c.Credential
@@ -151,9 +187,8 @@ func specJSON(s *fsm.ClusterSpec) client.ClusterSpec {
 		ReturnsPerSecond: s.ReturnsPerSecond,
 		Standby:          string(s.Standby), StandbyAfterSeconds: s.StandbyAfter, StandbyReturnSeconds: s.StandbyReturn,
 	}
-	if s.NoReturns {
-		out.ReturnHome = new(bool)
-	}
+	// Always present: released clients of revision 2 do not name their revision, and show it by sending this field back.
+	out.ReturnHome = new(!s.NoReturns)
 	if len(s.Addresses) > 0 {
 		out.Addresses = make(map[string]string, len(s.Addresses))
 		for name, addr := range s.Addresses {

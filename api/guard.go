@@ -233,6 +233,7 @@ func (a *API) strictBody(t reflect.Type, limit int64) func(huma.Context, func(hu
 			return
 		}
 		r.Body = io.NopCloser(bytes.NewReader(b))
+		infoFrom(r.Context()).body = b
 		next(ctx)
 	}
 }

@@ -34,8 +34,9 @@ type requestInfo struct {
 	before  uint64 // version of the record that was there, 0 when there was none or it is not known
 	after   uint64
 	index   uint64
-	lines   int // committed by an import
-	closed  int // sessions that were ended
+	body    []byte // of a JSON request, while its handler runs; never logged
+	lines   int    // committed by an import
+	closed  int    // sessions that were ended
 }
 
 type infoKey struct{}

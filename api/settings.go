@@ -26,6 +26,7 @@ func (a *API) getPolicy(context.Context, *struct{}) (*answer[client.Policy], err
 type putPolicyInput struct {
 	MatchParams
 	WriteParams
+	RevisionParams
 	Body client.PolicyPut
 }
 
@@ -34,14 +35,28 @@ func (a *API) putPolicy(ctx context.Context, in *putPolicyInput) (*answer[client
 	if p != nil {
 		return nil, p
 	}
-	policy := fsm.Policy{
-		Kind: in.Body.Policy, Cluster: fsm.ClusterName(in.Body.Cluster), URL: in.Body.URL, Fallback: in.Body.Fallback, TimeoutMillis: in.Body.TimeoutMS,
+	revision := knownRevision[client.PolicyPut](ctx, in.RevisionParams)
+	return a.writeMerged(ctx, mergedWrite{
+		version: func(topo *fsm.Topology) uint64 { return topo.Settings.Version },
+		command: func(topo *fsm.Topology, ifVersion *uint64) fsm.Command {
+			return &fsm.PutSettings{Unknown: mergePolicy(topo.Settings.Unknown, in.Body, revision), IfVersion: ifVersion}
+		},
+	}, in.WriteParams, want)
+}
+
+// mergePolicy returns the policy after a PUT by a client of this revision. Another kind of policy keeps nothing.
+func mergePolicy(stored fsm.Policy, sent client.PolicyPut, revision int) *fsm.Policy {
+	if sent.Policy == stored.Kind {
+		later := client.PolicyPut{URL: stored.URL, Fallback: stored.Fallback, TimeoutMS: stored.TimeoutMillis}
+		sent = keepLaterFields(sent, later, revision)
+	}
+	policy := &fsm.Policy{
+		Kind: sent.Policy, Cluster: fsm.ClusterName(sent.Cluster), URL: sent.URL, Fallback: sent.Fallback, TimeoutMillis: sent.TimeoutMS,
 	}
 	if policy.Kind == fsm.PolicyAsk && policy.Fallback == "" {
 		policy.Fallback = fsm.FallbackLater
 	}
-	cmd := &fsm.PutSettings{Unknown: &policy, IfVersion: want}
-	return a.write(ctx, cmd, in.WriteParams, a.tables.Topology().Settings.Version, want != nil)
+	return policy
 }
 
 func (a *API) getSettings(context.Context, *struct{}) (*answer[client.Settings], error) {

@@ -162,6 +162,7 @@ func (c *Client) newRequest(ctx context.Context, r request) (*http.Request, erro
 	for k, v := range r.header {
 		req.Header[k] = v
 	}
+	req.Header.Set(HeaderRevision, strconv.Itoa(Revision))
 	req.Header.Set("Accept", "application/json, application/problem+json, application/x-ndjson, application/octet-stream")
 	switch {
 	case r.stream != nil:

@@ -18,9 +18,9 @@ type PolicyPut struct {
 	Cluster string `json:"cluster,omitempty" doc:"Name of a cluster, for policy or fallback cluster only"`
 
 	// For policy ask.
-	URL       string `json:"url,omitempty" doc:"Of the registry that is asked, for policy ask only"`
-	Fallback  string `json:"fallback,omitempty" doc:"If the registry does not answer, for policy ask only: later, refuse, cluster, weighted or least_loaded; later if missing"`
-	TimeoutMS uint32 `json:"timeout_ms,omitempty" doc:"How long a device waits for the registry, 100 to 60000, but at most half of connect_timeout; 0 means 2000"`
+	URL       string `json:"url,omitempty" since:"2" doc:"Of the registry that is asked, for policy ask only"`
+	Fallback  string `json:"fallback,omitempty" since:"2" doc:"If the registry does not answer, for policy ask only: later, refuse, cluster, weighted or least_loaded; later if missing"`
+	TimeoutMS uint32 `json:"timeout_ms,omitempty" since:"2" doc:"How long a device waits for the registry, 100 to 60000, but at most half of connect_timeout; 0 means 2000"`
 }
 
 // Settings are the replicated settings that an operator may see.

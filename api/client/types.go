@@ -5,19 +5,20 @@ import (
 	"time"
 )
 
-// ClusterSpec is the operator's word on a broker cluster. What is left out takes its default, on every PUT anew.
+// ClusterSpec is the operator's word on a broker cluster. What is left out takes its default, on every PUT anew; only the
+// ring and fields after the client's [Revision] stay as they are.
 // Bounds are those of the replicated tables; a refusal names the field and the bound.
 type ClusterSpec struct {
 	Driver         string            `json:"driver,omitempty" doc:"How the members are found: static (the address table) or emqx (REST API of EMQX 5 and 6)" example:"emqx"`
 	ManagementURLs []string          `json:"management_urls,omitempty" doc:"http or https URLs of the broker's management API, tried in order, without user info" nullable:"false"`
 	Credential     string            `json:"credential,omitempty" doc:"Where every gateway finds key:secret: env:NAME or file:/path, never the secret itself"`
-	ManagementCA   string            `json:"management_ca,omitempty" doc:"Where every gateway finds the PEM certificates to trust for https management URLs: env:NAME or file:/path; left out: the system's"`
+	ManagementCA   string            `json:"management_ca,omitempty" since:"2" doc:"Where every gateway finds the PEM certificates to trust for https management URLs: env:NAME or file:/path; left out: the system's"`
 	PollSeconds    *uint32           `json:"poll_seconds,omitempty" doc:"Seconds between two polls, 1 to 3600"`
 	RemoveAfter    *uint32           `json:"remove_after,omitempty" doc:"Polls a member must be missing before it counts as gone, 2 to 1000"`
 	Port           *uint16           `json:"port,omitempty" doc:"MQTT port of a node that the address table does not name, 1 to 65535"`
 	Addresses      map[string]string `json:"addresses,omitempty" doc:"Node name to host:port where devices reach it; with driver static this is the member list"`
 	Weight         *uint32           `json:"weight,omitempty" doc:"Share of unknown devices under the policies weighted and least_loaded, 0 to 1000000"`
-	Ring           *RingSpec         `json:"ring,omitempty" doc:"Consistent hash of the members"`
+	Ring           *RingSpec         `json:"ring,omitempty" doc:"Consistent hash of the members; left out: an existing cluster keeps its ring, and a new one gets the most even one"`
 	Channel        *ChannelSpec      `json:"channel,omitempty" doc:"How commands reach the devices of this cluster"`
 	TLS            *UpstreamTLS      `json:"tls,omitempty" doc:"TLS to the MQTT ports of the nodes; left out: plain TCP"`
 	ProxyProtocol  string            `json:"proxy_protocol,omitempty" doc:"v2: every connection to a node begins with a PROXY header that names the device's address; left out: none"`
@@ -29,12 +30,12 @@ type ClusterSpec struct {
 	MaxDevices          uint32 `json:"max_devices,omitempty" doc:"Devices in this cluster from which on new ones are served but not recorded; 0 or left out: no bound"`
 	NewDevicesPerSecond uint32 `json:"new_devices_per_second,omitempty" doc:"New devices that are recorded in a second, by all gateways together, 1 to 1000000; more are served but not recorded. 0 or left out: no bound"`
 
-	ReturnHome       *bool  `json:"return_home,omitempty" doc:"Devices that are connected to another node than their own are disconnected once that is up again, so that they return to it. Left out: true"`
-	ReturnsPerSecond uint32 `json:"returns_per_second,omitempty" doc:"Devices that return in a second, by all gateways together, 1 to 1000000; 0 or left out: 20"`
+	ReturnHome       *bool  `json:"return_home,omitempty" since:"2" doc:"Devices that are connected to another node than their own are disconnected once that is up again, so that they return to it. Left out: true"`
+	ReturnsPerSecond uint32 `json:"returns_per_second,omitempty" since:"2" doc:"Devices that return in a second, by all gateways together, 1 to 1000000; 0 or left out: 20"`
 
-	Standby              string `json:"standby,omitempty" doc:"Name of the cluster that takes the devices while no node of this one answers"`
-	StandbyAfterSeconds  uint32 `json:"standby_after_seconds,omitempty" doc:"How long no node may have answered before the standby is used, 10 to 86400; 0 or left out: 300"`
-	StandbyReturnSeconds uint32 `json:"standby_return_seconds,omitempty" doc:"How long the cluster must have answered again before its devices return, 10 to 86400; 0 or left out: 300"`
+	Standby              string `json:"standby,omitempty" since:"2" doc:"Name of the cluster that takes the devices while no node of this one answers"`
+	StandbyAfterSeconds  uint32 `json:"standby_after_seconds,omitempty" since:"2" doc:"How long no node may have answered before the standby is used, 10 to 86400; 0 or left out: 300"`
+	StandbyReturnSeconds uint32 `json:"standby_return_seconds,omitempty" since:"2" doc:"How long the cluster must have answered again before its devices return, 10 to 86400; 0 or left out: 300"`
 }
 
 // UpstreamTLS says how the nodes of a cluster are met over TLS.
@@ -46,7 +47,7 @@ type UpstreamTLS struct {
 
 // RingSpec fixes the consistent hash of a cluster's members.
 type RingSpec struct {
-	Algorithm   *uint8  `json:"algorithm,omitempty" doc:"Version of the algorithm, 1"`
+	Algorithm   *uint8  `json:"algorithm,omitempty" doc:"1: a ring of partitions with the three parameters below. 2: rendezvous hashing, which is even; its parameters are 0"`
 	Partitions  *uint32 `json:"partitions,omitempty" doc:"Partitions of the ring, 4000 to 65536"`
 	Replication *uint32 `json:"replication,omitempty" doc:"Points of one member on the ring, 1 to 1000"`
 	LoadPercent *uint32 `json:"load_percent,omitempty" doc:"Bound of a member's share, in percent of the mean, 110 to 200"`
