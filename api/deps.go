@@ -41,6 +41,8 @@ type Commander interface {
 
 // StoredSessions deletes sessions that brokers keep for clients which are not connected.
 type StoredSessions interface {
+	// CanDelete reports whether the driver of a cluster can delete sessions. Only then may DeleteStored be called.
+	CanDelete(c *fsm.Cluster) bool
 	// DeleteStored deletes the session of a client identifier in a cluster. It has no error: the outcome says what happened.
 	DeleteStored(ctx context.Context, c *fsm.Cluster, clientID string) client.StoredSession
 }

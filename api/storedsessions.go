@@ -5,7 +5,6 @@ import (
 	"net/http"
 
 	"github.com/turnout-mqtt/turnout/api/client"
-	"github.com/turnout-mqtt/turnout/fsm"
 )
 
 func (a *API) registerStoredSessions() {
@@ -28,7 +27,7 @@ func (a *API) deleteStoredSession(ctx context.Context, in *deleteStoredSessionIn
 	if p != nil {
 		return nil, p
 	}
-	if left.Spec.Driver != fsm.DriverEMQX || a.stored == nil {
+	if a.stored == nil || !a.stored.CanDelete(left) {
 		return nil, unprocessable("path.cluster", "must be a cluster with the driver emqx; other brokers delete a session when it expires")
 	}
 	conflict := func(detail string) *problem { return newProblem(http.StatusConflict, client.CodeInUse, detail) }

@@ -19,7 +19,7 @@ import (
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/registry"
-	"github.com/turnout-mqtt/turnout/node/upstream"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 	"github.com/turnout-mqtt/turnout/node/webhook"
 	"github.com/turnout-mqtt/turnout/proxy"
 	"github.com/turnout-mqtt/turnout/proxy/route"
@@ -33,7 +33,7 @@ type Config struct {
 	proxy.Config `yaml:",inline"`
 	API          api.Config      `yaml:"api"`
 	Peer         peer.Config     `yaml:"peer"`
-	Upstream     upstream.Config `yaml:"upstream"`
+	Upstream     driver.Config   `yaml:"upstream"`
 	Bootstrap    BootstrapConfig `yaml:"bootstrap"`
 	Shutdown     ShutdownConfig  `yaml:"shutdown"`
 	Backup       BackupConfig    `yaml:"backup"`
@@ -76,7 +76,6 @@ func DefaultConfig() Config {
 		Config:    proxy.DefaultConfig(),
 		API:       api.DefaultConfig(),
 		Peer:      peer.DefaultConfig(),
-		Upstream:  upstream.DefaultConfig(),
 		Shutdown:  ShutdownConfig{CloseRate: 500, Timeout: 25 * time.Second},
 		Backup:    BackupConfig{Every: 24 * time.Hour, Keep: 7},
 		Bootstrap: BootstrapConfig{Identity: "{client_id}", Unknown: PolicyConfig{Policy: fsm.PolicyRefuse}},

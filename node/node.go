@@ -20,6 +20,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/registry"
 	"github.com/turnout-mqtt/turnout/node/upstream"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 	"github.com/turnout-mqtt/turnout/node/webhook"
 	"github.com/turnout-mqtt/turnout/proxy"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
@@ -102,7 +103,7 @@ func New(c Config, o Options) (*Node, error) {
 	if n.backups, err = newBackups(c.Backup, n.peer, part("backup"), o.Registerer); err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
 	}
-	guard, err := upstream.NewGuard(c.Upstream)
+	guard, err := driver.NewGuard(c.Upstream)
 	if err != nil {
 		return nil, err
 	}

@@ -11,10 +11,15 @@ import (
 // storedSessions deletes sessions that brokers keep. It implements api.StoredSessions.
 type storedSessions struct{ commander *upstream.Commander }
 
+// CanDelete implements api.StoredSessions.
+func (s storedSessions) CanDelete(cluster *fsm.Cluster) bool {
+	return s.commander.SessionDeleter(cluster) != nil
+}
+
 // DeleteStored implements api.StoredSessions.
 func (s storedSessions) DeleteStored(ctx context.Context, cluster *fsm.Cluster, clientID string) client.StoredSession {
 	res := client.StoredSession{Cluster: string(cluster.Name), ClientID: clientID, Outcome: client.StoredSessionNone}
-	switch existed, err := s.commander.DeleteSession(ctx, cluster, clientID); {
+	switch existed, err := s.commander.SessionDeleter(cluster).DeleteSession(ctx, clientID); {
 	case err != nil:
 		res.Outcome, res.Detail = client.StoredSessionFailed, err.Error()
 	case existed:

@@ -6,45 +6,16 @@ import (
 	"testing"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 	"github.com/turnout-mqtt/turnout/test/harness"
 )
-
-func TestAgree(t *testing.T) {
-	for _, tt := range []struct {
-		name, stored string
-		answers      []string
-		want         string
-	}{
-		{"one left and answers first", "a/up b/up c/up", []string{"a/up", "b/up c/up"}, "b/up c/up"},
-		{"one left and answers last", "a/up b/up c/up", []string{"b/up c/up", "b/up c/up", "a/up"}, "b/up c/up"},
-		{"one left and joined a larger cluster", "a/up b/up c/up", []string{"a/up x/up y/up z/up", "b/up c/up"}, "b/up c/up"},
-		{"one left for good, another came", "a/suspect b/up", []string{"a/up", "b/up c/up"}, "b/up c/up"},
-		{"both are alone", "a/up b/up", []string{"b/up", "a/up"}, "b/up"},
-		{"one did not reply to another", "a/up b/up c/up", []string{"a/up b/up", "a/up b/up c/up"}, "a/up b/up c/up"},
-		{"each misses another", "a/up b/up c/up", []string{"a/up b/up", "b/up c/up"}, "a/up b/up c/up"},
-		{"a stopped node is no common one", "a/up b/up c/up d/up", []string{"a/up b/down", "c/up d/up b/down"}, "c/up d/up b/down"},
-		{"all agree that one is gone", "a/up b/up c/up", []string{"a/up b/up", "a/up b/up"}, "a/up b/up"},
-	} {
-		var answers [][]Member
-		for _, a := range tt.answers {
-			answers = append(answers, listed(a))
-		}
-		var got []string
-		for _, m := range agree(answers, stored(fsm.DriverEMQX, tt.stored).Nodes) {
-			got = append(got, string(m.Name)+"/"+m.State.String())
-		}
-		if s := strings.Join(got, " "); s != tt.want {
-			t.Errorf("%s: got %q, want %q", tt.name, s, tt.want)
-		}
-	}
-}
 
 // The other URLs are asked only when a stored node is missing, and the failure of one of them does not matter.
 func TestOtherURLsAreAsked(t *testing.T) {
 	left, second, third := newAPI(t, "e@a/running"), newAPI(t, "e@b/running e@c/running"), newAPI(t, "")
 	third.answer(503, "")
-	h := newHTTPClient(loopback(t))
-	t.Cleanup(h.close)
+	h := driver.NewHTTPClient(loopback(t))
+	t.Cleanup(h.Close)
 	d := newDriver(emqxSpec(left.url, second.url, "http://"+refusing(t), third.url), h)
 	ask := func(names string) string {
 		t.Helper()

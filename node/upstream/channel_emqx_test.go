@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
 func TestPublishEMQXRequest(t *testing.T) {
@@ -29,7 +30,7 @@ func TestPublishEMQXRequest(t *testing.T) {
 	x.Cluster.Spec.Channel.Credential = "env:TURNOUT_TEST_CHANNEL"
 	x.Cluster.Spec.Channel.ExpirySeconds = 60
 	r := c.Send(t.Context(), x, Command{ID: "c-91", Payload: []byte{0, 1, 0xff}})
-	if r.Outcome != Dispatched {
+	if r.Outcome != driver.Dispatched {
 		t.Fatalf("got %+v", r)
 	}
 	want := map[string]any{"topic": "devices/meter-1/commands", "payload": "AAH/", "payload_encoding": "base64", "qos": 1.0, "retain": false,
@@ -44,11 +45,11 @@ func TestPublishEMQXRequest(t *testing.T) {
 	// An empty channel URL means the management URLs with their credential; a URL of its own never gets that credential.
 	y := target(fsm.ChannelEMQX, "")
 	y.Cluster.Spec.ManagementURLs, y.Cluster.Spec.Credential = []string{"http://127.0.0.1:1", url + "/api/v5"}, "env:TURNOUT_TEST_CHANNEL"
-	if r := c.Send(t.Context(), y, Command{QoS: ptr[uint8](0)}); r.Outcome != Dispatched || auth != "key:s3cret" || got["qos"] != 0.0 || got["payload"] != "" {
+	if r := c.Send(t.Context(), y, Command{QoS: ptr[uint8](0)}); r.Outcome != driver.Dispatched || auth != "key:s3cret" || got["qos"] != 0.0 || got["payload"] != "" {
 		t.Errorf("got %+v, %s, %v", r, auth, got)
 	}
 	y.Cluster.Spec.Channel.URL = url
-	if r := c.Send(t.Context(), y, Command{}); r.Outcome != Dispatched || auth != ":" {
+	if r := c.Send(t.Context(), y, Command{}); r.Outcome != driver.Dispatched || auth != ":" {
 		t.Errorf("got %+v, %s", r, auth)
 	}
 }
@@ -80,40 +81,40 @@ func TestPublishEMQXOutcomes(t *testing.T) {
 		name   string
 		h      http.HandlerFunc
 		parts  Parts
-		want   Outcome
+		want   driver.Outcome
 		detail string
 	}{
-		{"dispatched", reply(200, `{"id":"000618A2C4D1E3F5F443000012AB0001"}`), Parts{}, Dispatched, ""},
-		{"dispatched, client disconnected", both(reply(200, `{"id":"1"}`), reply(200, `{"connected":false}`)), Parts{ClientID: clientID}, Offline, ""},
-		{"dispatched, may not ask", both(reply(200, `{"id":"1"}`), reply(403, `{}`)), Parts{ClientID: clientID}, Accepted, "does not tell"},
-		{"5.0.0 to 5.0.8", reply(200, `{"id":"0006","qos":1,"topic":"t","payload":"p","retain":false,"from":"http_api"}`), Parts{}, Accepted, "version"},
-		{"200 of something else", reply(200, `<html>`), Parts{}, Unknown, ""},
-		{"200 without an id", reply(200, `{}`), Parts{}, Unknown, ""},
-		{"204", reply(204, ``), Parts{}, Unknown, ""},
-		{"nobody subscribed", none, Parts{}, NoSubscriber, ""},
-		{"nobody subscribed, client renamed", both(none, reply(404, `{"code":"CLIENTID_NOT_FOUND","message":"Client ID not found"}`)), Parts{ClientID: clientID}, NoSubscriber, ""},
-		{"nobody subscribed, client disconnected", both(none, reply(200, `{"clientid":"a/b c","connected":false}`)), Parts{ClientID: clientID}, Offline, ""},
-		{"nobody subscribed, client connected", both(none, reply(200, `{"clientid":"a/b c","connected":true}`)), Parts{ClientID: clientID}, NoSubscriber, ""},
-		{"nobody subscribed, path not there", both(none, reply(404, `{"code":"NOT_FOUND"}`)), Parts{ClientID: clientID}, NoSubscriber, ""},
-		{"nobody subscribed, HTML", both(none, reply(404, `<html>`)), Parts{ClientID: clientID}, NoSubscriber, ""},
-		{"nobody subscribed, may not ask", both(none, reply(403, `{"code":"UNAUTHORIZED_ROLE"}`)), Parts{ClientID: clientID}, NoSubscriber, ""},
-		{"nobody subscribed, no answer", both(none, drop), Parts{ClientID: clientID}, NoSubscriber, ""},
-		{"topic refused", reply(400, `{"reason_code":144,"message":"s3cret-text"}`), Parts{}, Rejected, "topic"},
-		{"too large", reply(400, `{"reason_code":151,"message":"s3cret-text"}`), Parts{}, Rejected, "large"},
-		{"bad base64", reply(400, `{"reason_code":131,"message":"s3cret-text"}`), Parts{}, Rejected, ""},
-		{"schema", reply(400, `{"code":"BAD_REQUEST","message":"s3cret-text"}`), Parts{}, Rejected, "malformed"},
-		{"400 without JSON", reply(400, `s3cret-text`), Parts{}, Rejected, ""},
-		{"wrong key", reply(401, `{"code":"BAD_API_KEY_OR_SECRET","message":"s3cret-text"}`), Parts{}, Rejected, "channel credentials refused"},
-		{"weak role", reply(403, `{"code":"UNAUTHORIZED_ROLE","message":"s3cret-text"}`), Parts{}, Rejected, "channel credentials refused"},
-		{"no such path", reply(404, `<html>`), Parts{}, Rejected, "URL"},
-		{"no such method", reply(405, ``), Parts{}, Rejected, "URL"},
+		{"dispatched", reply(200, `{"id":"000618A2C4D1E3F5F443000012AB0001"}`), Parts{}, driver.Dispatched, ""},
+		{"dispatched, client disconnected", both(reply(200, `{"id":"1"}`), reply(200, `{"connected":false}`)), Parts{ClientID: clientID}, driver.Offline, ""},
+		{"dispatched, may not ask", both(reply(200, `{"id":"1"}`), reply(403, `{}`)), Parts{ClientID: clientID}, driver.Accepted, "does not tell"},
+		{"5.0.0 to 5.0.8", reply(200, `{"id":"0006","qos":1,"topic":"t","payload":"p","retain":false,"from":"http_api"}`), Parts{}, driver.Accepted, "version"},
+		{"200 of something else", reply(200, `<html>`), Parts{}, driver.Unknown, ""},
+		{"200 without an id", reply(200, `{}`), Parts{}, driver.Unknown, ""},
+		{"204", reply(204, ``), Parts{}, driver.Unknown, ""},
+		{"nobody subscribed", none, Parts{}, driver.NoSubscriber, ""},
+		{"nobody subscribed, client renamed", both(none, reply(404, `{"code":"CLIENTID_NOT_FOUND","message":"Client ID not found"}`)), Parts{ClientID: clientID}, driver.NoSubscriber, ""},
+		{"nobody subscribed, client disconnected", both(none, reply(200, `{"clientid":"a/b c","connected":false}`)), Parts{ClientID: clientID}, driver.Offline, ""},
+		{"nobody subscribed, client connected", both(none, reply(200, `{"clientid":"a/b c","connected":true}`)), Parts{ClientID: clientID}, driver.NoSubscriber, ""},
+		{"nobody subscribed, path not there", both(none, reply(404, `{"code":"NOT_FOUND"}`)), Parts{ClientID: clientID}, driver.NoSubscriber, ""},
+		{"nobody subscribed, HTML", both(none, reply(404, `<html>`)), Parts{ClientID: clientID}, driver.NoSubscriber, ""},
+		{"nobody subscribed, may not ask", both(none, reply(403, `{"code":"UNAUTHORIZED_ROLE"}`)), Parts{ClientID: clientID}, driver.NoSubscriber, ""},
+		{"nobody subscribed, no answer", both(none, drop), Parts{ClientID: clientID}, driver.NoSubscriber, ""},
+		{"topic refused", reply(400, `{"reason_code":144,"message":"s3cret-text"}`), Parts{}, driver.Rejected, "topic"},
+		{"too large", reply(400, `{"reason_code":151,"message":"s3cret-text"}`), Parts{}, driver.Rejected, "large"},
+		{"bad base64", reply(400, `{"reason_code":131,"message":"s3cret-text"}`), Parts{}, driver.Rejected, ""},
+		{"schema", reply(400, `{"code":"BAD_REQUEST","message":"s3cret-text"}`), Parts{}, driver.Rejected, "malformed"},
+		{"400 without JSON", reply(400, `s3cret-text`), Parts{}, driver.Rejected, ""},
+		{"wrong key", reply(401, `{"code":"BAD_API_KEY_OR_SECRET","message":"s3cret-text"}`), Parts{}, driver.Rejected, "channel credentials refused"},
+		{"weak role", reply(403, `{"code":"UNAUTHORIZED_ROLE","message":"s3cret-text"}`), Parts{}, driver.Rejected, "channel credentials refused"},
+		{"no such path", reply(404, `<html>`), Parts{}, driver.Rejected, "URL"},
+		{"no such method", reply(405, ``), Parts{}, driver.Rejected, "URL"},
 		{"redirect", func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, "/elsewhere", http.StatusTemporaryRedirect)
-		}, Parts{}, Rejected, "redirect"},
-		{"not dispatched", reply(503, `{"reason_code":131,"message":"failed_to_dispatch"}`), Parts{}, Unknown, ""},
-		{"crash", reply(500, `{"code":"INTERNAL_ERROR","message":"s3cret-text"}`), Parts{}, Unknown, ""},
-		{"closed without an answer", drop, Parts{}, Unknown, ""},
-		{"oversize", reply(200, strings.Repeat("x", maxBodyBytes+1)), Parts{}, Unknown, ""},
+		}, Parts{}, driver.Rejected, "redirect"},
+		{"not dispatched", reply(503, `{"reason_code":131,"message":"failed_to_dispatch"}`), Parts{}, driver.Unknown, ""},
+		{"crash", reply(500, `{"code":"INTERNAL_ERROR","message":"s3cret-text"}`), Parts{}, driver.Unknown, ""},
+		{"closed without an answer", drop, Parts{}, driver.Unknown, ""},
+		{"oversize", reply(200, strings.Repeat("x", driver.MaxBodyBytes+1)), Parts{}, driver.Unknown, ""},
 	}
 	c, _ := newCommander(t, newFakeLog(), newTestMetrics())
 	for _, tt := range tests {
@@ -143,7 +144,7 @@ func TestPublishEMQXOutcomes(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			x := target(fsm.ChannelEMQX, tt.url)
 			x.Cluster.Spec.Channel.Credential = tt.ref
-			if r := c.Send(t.Context(), x, Command{}); r.Outcome != Rejected || !strings.Contains(r.Detail, tt.detail) || strings.Contains(r.Detail, "127.0.0.1") {
+			if r := c.Send(t.Context(), x, Command{}); r.Outcome != driver.Rejected || !strings.Contains(r.Detail, tt.detail) || strings.Contains(r.Detail, "127.0.0.1") {
 				t.Errorf("%s: got %+v", tt.name, r)
 			}
 		})
@@ -152,11 +153,11 @@ func TestPublishEMQXOutcomes(t *testing.T) {
 	hanging := fake(t, func(http.ResponseWriter, *http.Request) { close(entered); <-hang })
 	t.Run("ends while the broker hangs", func(t *testing.T) {
 		x := target(fsm.ChannelEMQX, hanging)
-		done := make(chan Result, 1)
+		done := make(chan driver.Result, 1)
 		go func() { done <- c.Send(t.Context(), x, Command{ID: "hang"}) }()
 		<-entered
 		c.Close()
-		if r := <-done; r.Outcome != Unknown {
+		if r := <-done; r.Outcome != driver.Unknown {
 			t.Errorf("got %+v", r)
 		}
 	})

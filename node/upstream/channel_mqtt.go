@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 	"github.com/turnout-mqtt/turnout/proxy/cause"
 	"github.com/turnout-mqtt/turnout/proxy/dial"
 )
@@ -60,7 +61,7 @@ type mqttConn struct {
 // mqttSession is an established MQTT connection.
 type mqttSession interface {
 	// publish sends the message and waits for its PUBACK. A session that has become doubtful wants to be replaced.
-	publish(ctx context.Context, m message) (r Result, doubtful bool)
+	publish(ctx context.Context, m driver.Message) (r driver.Result, doubtful bool)
 	lost() <-chan struct{} // closed when the connection has ended
 	close()                // sends DISCONNECT if it can, and waits for the session's goroutines
 }
@@ -70,14 +71,14 @@ func newMQTTPool(o CommanderOptions) *mqttPool {
 }
 
 // publish sends the message over the target's connection.
-func (p *mqttPool) publish(ctx context.Context, t Target, m message) Result {
+func (p *mqttPool) publish(ctx context.Context, t Target, m driver.Message) driver.Result {
 	key, why := mqttChannel(t)
 	if why != "" {
-		return rejected(why)
+		return driver.Reject(why)
 	}
 	conn := p.take(key)
 	if conn == nil {
-		return rejected("the gateway is stopping")
+		return driver.Reject("the gateway is stopping")
 	}
 	defer p.release(conn)
 	s, r := p.open(ctx, conn)
@@ -147,11 +148,11 @@ func (p *mqttPool) release(c *mqttConn) {
 }
 
 // open returns the connection's session, made anew if there is none or it was lost. Commands that come meanwhile wait for it.
-func (p *mqttPool) open(ctx context.Context, c *mqttConn) (mqttSession, Result) {
+func (p *mqttPool) open(ctx context.Context, c *mqttConn) (mqttSession, driver.Result) {
 	select {
 	case <-c.gate:
 	case <-ctx.Done():
-		return nil, rejected("channel unreachable")
+		return nil, driver.Reject("channel unreachable")
 	}
 	defer func() { c.gate <- struct{}{} }()
 	if c.session != nil {
@@ -160,7 +161,7 @@ func (p *mqttPool) open(ctx context.Context, c *mqttConn) (mqttSession, Result) 
 			c.session.close()
 			c.session = nil
 		default:
-			return c.session, Result{}
+			return c.session, driver.Result{}
 		}
 	}
 	s, r := p.connect(ctx, c)
@@ -169,14 +170,14 @@ func (p *mqttPool) open(ctx context.Context, c *mqttConn) (mqttSession, Result) 
 }
 
 // connect opens a session: MQTT 5.0 first, 3.1.1 when the broker does not take that version. Nothing was handed over when it fails.
-func (p *mqttPool) connect(ctx context.Context, c *mqttConn) (mqttSession, Result) {
-	cred, err := readCredential(c.key.credential)
+func (p *mqttPool) connect(ctx context.Context, c *mqttConn) (mqttSession, driver.Result) {
+	cred, err := driver.ReadCredential(c.key.credential)
 	if err != nil {
-		return nil, rejected("the channel's credential is not usable: " + err.Error())
+		return nil, driver.Reject("the channel's credential is not usable: " + err.Error())
 	}
 	config, err := p.tlsConfig(c.key)
 	if err != nil {
-		return nil, rejected("the nodes' tls.ca is not usable: " + err.Error())
+		return nil, driver.Reject("the nodes' tls.ca is not usable: " + err.Error())
 	}
 	s, r, otherVersion := p.attempt(ctx, c, config, cred, connect5)
 	if otherVersion {
@@ -191,7 +192,7 @@ func (p *mqttPool) connect(ctx context.Context, c *mqttConn) (mqttSession, Resul
 
 // connector makes a session on a fresh connection, which it owns from then on. otherVersion says that the broker may do better with
 // another protocol version.
-type connector func(ctx context.Context, conn net.Conn, clientID string, cred credential) (s mqttSession, r Result, otherVersion bool)
+type connector func(ctx context.Context, conn net.Conn, clientID string, cred driver.Credential) (s mqttSession, r driver.Result, otherVersion bool)
 
 // tlsConfig returns what a connection for the key is secured with, nil for plain TCP.
 func (p *mqttPool) tlsConfig(key mqttKey) (*tls.Config, error) {
@@ -200,22 +201,22 @@ func (p *mqttPool) tlsConfig(key mqttKey) (*tls.Config, error) {
 	}
 	config, err := dial.TLSConfig(&key.tls, key.address)
 	if err != nil {
-		return nil, referenceError(key.tls.CA, err)
+		return nil, driver.ReferenceError(key.tls.CA, err)
 	}
 	config.RootCAs = cmp.Or(config.RootCAs, p.roots)
 	return config, nil
 }
 
-func (p *mqttPool) attempt(ctx context.Context, c *mqttConn, config *tls.Config, cred credential, f connector) (mqttSession, Result, bool) {
+func (p *mqttPool) attempt(ctx context.Context, c *mqttConn, config *tls.Config, cred driver.Credential, f connector) (mqttSession, driver.Result, bool) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	target := dial.Target{Address: c.key.address, ProxyHeader: c.key.header != fsm.ProxyNone, TLS: config}
 	conn, step, err := dial.Dialer(p.o.Guard.DialContext).Connect(ctx, target)
 	if step == cause.Securing {
-		err = &Error{Class: ClassUnreachable, Detail: cmp.Or(tlsDetail(err), errNoTLS.Error()), cause: errNoTLS}
+		err = driver.HandshakeError(err)
 	}
 	if err != nil {
-		return nil, unreachable(err), false
+		return nil, driver.RejectUnreachable(err), false
 	}
 	return f(ctx, &boundedConn{Conn: conn}, c.clientID, cred)
 }
@@ -266,9 +267,9 @@ func (p *mqttPool) close() {
 }
 
 // mqttRefusal puts a refusing CONNACK into words; credentials tells that of a wrong user or password.
-func mqttRefusal(credentials bool) Result {
+func mqttRefusal(credentials bool) driver.Result {
 	if credentials {
-		return rejected("channel credentials refused")
+		return driver.Reject("channel credentials refused")
 	}
-	return rejected("channel unreachable: the broker refuses the connection")
+	return driver.Reject("channel unreachable: the broker refuses the connection")
 }

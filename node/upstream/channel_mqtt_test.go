@@ -21,6 +21,7 @@ import (
 	"github.com/mochi-mqtt/server/v2/packets"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
 // onNode is a target whose channel is the device's own node.
@@ -40,7 +41,7 @@ func TestMQTTChannel(t *testing.T) {
 	c, _ := newCommander(t, newFakeLog(), newTestMetrics())
 	x := onNode(address)
 	r := c.Send(t.Context(), x, Command{ID: "c-1", Payload: []byte("on"), ExpirySeconds: ptr[uint32](60)})
-	if r.Outcome != Accepted {
+	if r.Outcome != driver.Accepted {
 		t.Fatalf("got %+v", r)
 	}
 	p := <-got
@@ -53,11 +54,11 @@ func TestMQTTChannel(t *testing.T) {
 	if id := *h.id.Load(); id != "turnout-01234567-1" {
 		t.Errorf("client identifier %s", id)
 	}
-	if r := c.Send(t.Context(), x, Command{Payload: []byte("off"), QoS: ptr[uint8](0)}); r.Outcome != Accepted || !strings.Contains(r.Detail, "QoS 0") {
+	if r := c.Send(t.Context(), x, Command{Payload: []byte("off"), QoS: ptr[uint8](0)}); r.Outcome != driver.Accepted || !strings.Contains(r.Detail, "QoS 0") {
 		t.Errorf("QoS 0: got %+v", r)
 	}
 	<-got
-	for key, want := range map[fsm.DeviceKey]Outcome{"forbidden": Rejected, "quota": Rejected, "absent": Accepted} {
+	for key, want := range map[fsm.DeviceKey]driver.Outcome{"forbidden": driver.Rejected, "quota": driver.Rejected, "absent": driver.Accepted} {
 		y := x
 		y.Key = key
 		if r := c.Send(t.Context(), y, Command{Payload: []byte("on")}); r.Outcome != want {
@@ -66,7 +67,7 @@ func TestMQTTChannel(t *testing.T) {
 	}
 	// The same broker by a URL is another connection, and all of the above was one.
 	y := target(fsm.ChannelMQTT, "mqtt://"+address)
-	if r := c.Send(t.Context(), y, Command{Payload: []byte("on")}); r.Outcome != Accepted {
+	if r := c.Send(t.Context(), y, Command{Payload: []byte("on")}); r.Outcome != driver.Accepted {
 		t.Errorf("by URL: got %+v", r)
 	}
 	if n := h.connects.Load(); n != 2 {
@@ -78,12 +79,12 @@ func TestMQTTConcurrent(t *testing.T) {
 	h := &hook{}
 	address, _, _ := startBroker(t, "127.0.0.1:0", h, nil)
 	c, _ := newCommander(t, newFakeLog(), newTestMetrics())
-	results := make(chan Result)
+	results := make(chan driver.Result)
 	for range 100 {
 		go func() { results <- c.Send(t.Context(), onNode(address), Command{Payload: []byte("on")}) }()
 	}
 	for range 100 {
-		if r := <-results; r.Outcome != Accepted {
+		if r := <-results; r.Outcome != driver.Accepted {
 			t.Errorf("got %+v", r)
 		}
 	}
@@ -99,17 +100,17 @@ func TestMQTTReconnect(t *testing.T) {
 		// An address of its own: a port of 127.0.0.1 may be given to somebody else before the broker is started again.
 		address, _, stop := startBroker(t, fmt.Sprintf("127.%d.0.1:0", 64+os.Getpid()%128), h, nil)
 		c, _ := newCommander(t, newFakeLog(), newTestMetrics())
-		send := func() Result { return c.Send(t.Context(), onNode(address), Command{Payload: []byte("on")}) }
-		if r := send(); r.Outcome != Accepted {
+		send := func() driver.Result { return c.Send(t.Context(), onNode(address), Command{Payload: []byte("on")}) }
+		if r := send(); r.Outcome != driver.Accepted {
 			t.Fatalf("version %d: got %+v", version, r)
 		}
 		stop()
-		waitFor(t, "rejection while the broker is down", func() bool { return send().Outcome == Rejected })
+		waitFor(t, "rejection while the broker is down", func() bool { return send().Outcome == driver.Rejected })
 		if r := send(); r.Detail != "channel unreachable" {
 			t.Errorf("version %d: got %+v", version, r)
 		}
 		_, b, stop := startBroker(t, address, h, nil)
-		waitFor(t, "acceptance after the restart", func() bool { return send().Outcome == Accepted })
+		waitFor(t, "acceptance after the restart", func() bool { return send().Outcome == driver.Accepted })
 		c.Close()
 		emptied(t, b)
 		stop()
@@ -121,19 +122,19 @@ func TestMQTTVersion3(t *testing.T) {
 	address, _, _ := startBroker(t, "127.0.0.1:0", h, nil)
 	c, _ := newCommander(t, newFakeLog(), newTestMetrics())
 	x := onNode(address)
-	if r := c.Send(t.Context(), x, Command{}); r.Outcome != Rejected || r.Detail != "channel credentials refused" {
+	if r := c.Send(t.Context(), x, Command{}); r.Outcome != driver.Rejected || r.Detail != "channel credentials refused" {
 		t.Errorf("without a credential: got %+v", r)
 	}
 	t.Setenv("TURNOUT_TEST_CHANNEL", "gw:s3cret")
 	x.Cluster.Spec.Channel.Credential = "env:TURNOUT_TEST_CHANNEL"
-	if r := c.Send(t.Context(), x, Command{ExpirySeconds: ptr[uint32](5)}); r.Outcome != Accepted || !strings.Contains(r.Detail, "no expiry") {
+	if r := c.Send(t.Context(), x, Command{ExpirySeconds: ptr[uint32](5)}); r.Outcome != driver.Accepted || !strings.Contains(r.Detail, "no expiry") {
 		t.Errorf("got %+v", r)
 	}
-	if r := c.Send(t.Context(), x, Command{QoS: ptr[uint8](0)}); r.Outcome != Accepted {
+	if r := c.Send(t.Context(), x, Command{QoS: ptr[uint8](0)}); r.Outcome != driver.Accepted {
 		t.Errorf("QoS 0: got %+v", r)
 	}
 	x.Cluster.Spec.Channel.Credential = "env:TURNOUT_TEST_NONE"
-	if r := c.Send(t.Context(), x, Command{}); r.Outcome != Rejected || !strings.Contains(r.Detail, "env:TURNOUT_TEST_NONE") {
+	if r := c.Send(t.Context(), x, Command{}); r.Outcome != driver.Rejected || !strings.Contains(r.Detail, "env:TURNOUT_TEST_NONE") {
 		t.Errorf("no credential: got %+v", r)
 	}
 }
@@ -146,27 +147,27 @@ func TestMQTTBrokerOddities(t *testing.T) {
 		name     string
 		connacks []string
 		puback   string
-		want     Outcome
+		want     driver.Outcome
 		detail   string
 	}{
-		{"3.1.1 broker refuses the version in its own way", []string{version3, ok3}, puback, Accepted, "3.1.1"},
-		{"3.1.1 broker closes", []string{"", ok3}, puback, Accepted, "3.1.1"},
-		{"5.0 broker refuses the version", []string{refuse5(0x84), ok3}, puback, Accepted, "3.1.1"},
-		{"neither version", []string{version3, version3}, "", Rejected, "refuses the connection"},
-		{"bad password, 5.0", []string{refuse5(0x86)}, "", Rejected, "channel credentials refused"},
-		{"not authorised, 5.0", []string{refuse5(0x87)}, "", Rejected, "channel credentials refused"},
-		{"bad password, 3.1.1", []string{version3, "\x20\x02\x00\x04"}, "", Rejected, "channel credentials refused"},
-		{"busy", []string{refuse5(0x89)}, "", Rejected, "refuses the connection"},
-		{"unavailable, 3.1.1", []string{version3, "\x20\x02\x00\x03"}, "", Rejected, "refuses the connection"},
-		{"no subscriber", []string{ok5}, "\x40\x03\x00\x01\x10", NoSubscriber, ""},
-		{"success without a reason code", []string{ok5}, puback, Accepted, ""},
-		{"topic refused", []string{ok5}, "\x40\x03\x00\x01\x90", Rejected, "topic"},
-		{"payload format refused", []string{ok5}, "\x40\x03\x00\x01\x99", Rejected, ""},
-		{"huge CONNACK announced", []string{"\x20\xff\xff\xff\x7f", "\x20\xff\xff\xff\x7f"}, "", Rejected, "channel unreachable"},
-		{"huge packet instead of PUBACK", []string{ok5}, "\x40\xff\xff\xff\x7f", Unknown, "ended"},
-		{"DISCONNECT instead of PUBACK", []string{ok5}, "\xe0\x02\x8b\x00", Unknown, "ended"},
-		{"broker takes small packets only", []string{"\x20\x08\x00\x00\x05\x27\x00\x00\x00\x10"}, "", Rejected, "larger"},
-		{"broker takes QoS 0 only", []string{"\x20\x05\x00\x00\x02\x24\x00"}, "", Rejected, "QoS"},
+		{"3.1.1 broker refuses the version in its own way", []string{version3, ok3}, puback, driver.Accepted, "3.1.1"},
+		{"3.1.1 broker closes", []string{"", ok3}, puback, driver.Accepted, "3.1.1"},
+		{"5.0 broker refuses the version", []string{refuse5(0x84), ok3}, puback, driver.Accepted, "3.1.1"},
+		{"neither version", []string{version3, version3}, "", driver.Rejected, "refuses the connection"},
+		{"bad password, 5.0", []string{refuse5(0x86)}, "", driver.Rejected, "channel credentials refused"},
+		{"not authorised, 5.0", []string{refuse5(0x87)}, "", driver.Rejected, "channel credentials refused"},
+		{"bad password, 3.1.1", []string{version3, "\x20\x02\x00\x04"}, "", driver.Rejected, "channel credentials refused"},
+		{"busy", []string{refuse5(0x89)}, "", driver.Rejected, "refuses the connection"},
+		{"unavailable, 3.1.1", []string{version3, "\x20\x02\x00\x03"}, "", driver.Rejected, "refuses the connection"},
+		{"no subscriber", []string{ok5}, "\x40\x03\x00\x01\x10", driver.NoSubscriber, ""},
+		{"success without a reason code", []string{ok5}, puback, driver.Accepted, ""},
+		{"topic refused", []string{ok5}, "\x40\x03\x00\x01\x90", driver.Rejected, "topic"},
+		{"payload format refused", []string{ok5}, "\x40\x03\x00\x01\x99", driver.Rejected, ""},
+		{"huge CONNACK announced", []string{"\x20\xff\xff\xff\x7f", "\x20\xff\xff\xff\x7f"}, "", driver.Rejected, "channel unreachable"},
+		{"huge packet instead of PUBACK", []string{ok5}, "\x40\xff\xff\xff\x7f", driver.Unknown, "ended"},
+		{"DISCONNECT instead of PUBACK", []string{ok5}, "\xe0\x02\x8b\x00", driver.Unknown, "ended"},
+		{"broker takes small packets only", []string{"\x20\x08\x00\x00\x05\x27\x00\x00\x00\x10"}, "", driver.Rejected, "larger"},
+		{"broker takes QoS 0 only", []string{"\x20\x05\x00\x00\x02\x24\x00"}, "", driver.Rejected, "QoS"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -184,10 +185,10 @@ func TestMQTTBrokerOddities(t *testing.T) {
 		for _, connacks := range [][]string{{ok5}, {version3, ok3}} {
 			p := newMQTTPool(CommanderOptions{Tables: fsm.New(), Guard: loopback(t), Gateway: gatewayID, Logger: quiet(), Now: time.Now})
 			ctx, leave := context.WithCancel(t.Context()) // when the broker has the PUBLISH, and not before
-			r := p.publish(ctx, onNode(scriptedUntil(t, connacks, "", leave)), message{topic: "t", qos: 1})
+			r := p.publish(ctx, onNode(scriptedUntil(t, connacks, "", leave)), driver.Message{Topic: "t", QoS: 1})
 			leave()
 			p.close()
-			if r.Outcome != Unknown {
+			if r.Outcome != driver.Unknown {
 				t.Errorf("got %+v", r)
 			}
 		}
@@ -197,9 +198,9 @@ func TestMQTTBrokerOddities(t *testing.T) {
 		defer p.close()
 		for _, connacks := range [][]string{{"\x20"}, {version3, "\x20"}} {
 			ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-			r := p.publish(ctx, onNode(scripted(t, connacks, "")), message{topic: "t", qos: 1})
+			r := p.publish(ctx, onNode(scripted(t, connacks, "")), driver.Message{Topic: "t", QoS: 1})
 			cancel()
-			if r.Outcome != Rejected {
+			if r.Outcome != driver.Rejected {
 				t.Errorf("got %+v", r)
 			}
 		}
@@ -228,7 +229,7 @@ func TestMQTTChannelAddress(t *testing.T) {
 	}
 	c, _ := newCommander(t, newFakeLog(), newTestMetrics())
 	t.Run("metadata service", func(t *testing.T) {
-		if r := c.Send(t.Context(), target(fsm.ChannelMQTT, "mqtt://169.254.169.254"), Command{}); r.Outcome != Rejected || !strings.Contains(r.Detail, "upstream.allow") {
+		if r := c.Send(t.Context(), target(fsm.ChannelMQTT, "mqtt://169.254.169.254"), Command{}); r.Outcome != driver.Rejected || !strings.Contains(r.Detail, "upstream.allow") {
 			t.Errorf("got %+v", r)
 		}
 	})
@@ -241,13 +242,13 @@ func TestMQTTOverTLS(t *testing.T) {
 	address, _, _ := startBroker(t, "127.0.0.1:0", h, &tls.Config{Certificates: server.TLS.Certificates})
 	c, _ := newCommander(t, newFakeLog(), newTestMetrics())
 	x := target(fsm.ChannelMQTT, "mqtts://"+address)
-	if r := c.Send(t.Context(), x, Command{}); r.Outcome != Rejected || !strings.Contains(r.Detail, "TLS") {
+	if r := c.Send(t.Context(), x, Command{}); r.Outcome != driver.Rejected || !strings.Contains(r.Detail, "TLS") {
 		t.Errorf("certificate of an unknown issuer: got %+v", r)
 	}
 	roots := x509.NewCertPool()
 	roots.AddCert(server.Certificate())
 	c.mqtt.roots = roots
-	if r := c.Send(t.Context(), x, Command{}); r.Outcome != Accepted {
+	if r := c.Send(t.Context(), x, Command{}); r.Outcome != driver.Accepted {
 		t.Errorf("got %+v", r)
 	}
 }
@@ -278,9 +279,9 @@ func TestMQTTToNodeAsTheSpecSays(t *testing.T) {
 			x.Cluster.Spec.TLS, x.Cluster.Spec.ProxyProtocol, x.Cluster.Spec.Channel.Credential = tt.tls, tt.header, "env:TURNOUT_TEST_CHANNEL"
 			x.Node.Address = demanding(t, &x.Cluster.Spec, &tls.Config{Certificates: server.TLS.Certificates})
 			c, _ := newCommander(t, newFakeLog(), newTestMetrics())
-			want := Accepted
+			want := driver.Accepted
 			if tt.detail != "" {
-				want = Rejected
+				want = driver.Rejected
 			}
 			waitFor(t, string(want)+" "+tt.detail, func() bool {
 				r := c.Send(t.Context(), x, Command{QoS: ptr[uint8](0)})
@@ -307,7 +308,7 @@ func TestMQTTSweep(t *testing.T) {
 	send := func() {
 		t.Helper()
 		cluster := l.tables.Topology().Cluster("west")
-		if r := c.Send(t.Context(), Target{Key: "k", Cluster: cluster, Node: cluster.Nodes[0]}, Command{}); r.Outcome != Accepted {
+		if r := c.Send(t.Context(), Target{Key: "k", Cluster: cluster, Node: cluster.Nodes[0]}, Command{}); r.Outcome != driver.Accepted {
 			t.Fatalf("got %+v", r)
 		}
 	}

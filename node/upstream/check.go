@@ -1,13 +1,11 @@
 package upstream
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
 	"net"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -15,6 +13,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
 const (
@@ -41,14 +40,16 @@ type checkLimits struct {
 
 // Checker tests the spec of a cluster from this gateway before it is stored.
 type Checker struct {
-	guard  *Guard
-	slots  chan struct{}
-	limits checkLimits
+	guard   *driver.Guard
+	drivers driverTable
+	slots   chan struct{}
+	limits  checkLimits
 }
 
 // NewChecker returns a checker that connects through the guard.
-func NewChecker(g *Guard) *Checker {
-	return &Checker{guard: g, slots: make(chan struct{}, maxChecks), limits: checkLimits{all: 4 * time.Second, first: 2 * time.Second, second: time.Second}}
+func NewChecker(g *driver.Guard) *Checker {
+	limits := checkLimits{all: 4 * time.Second, first: 2 * time.Second, second: time.Second}
+	return &Checker{guard: g, drivers: builtinDrivers(), slots: make(chan struct{}, maxChecks), limits: limits}
 }
 
 // Check reads the files and variables that the spec refers to, asks the management URLs, and sends a CONNECT to the nodes. It returns within
@@ -63,16 +64,11 @@ func (c *Checker) Check(ctx context.Context, spec fsm.ClusterSpec) []Finding {
 		return []Finding{{Text: "the gateway is busy with other checks: nothing was checked"}}
 	}
 	found := checkReferences(&spec)
-	nodes := make([]Member, 0, len(spec.Addresses))
-	if spec.Driver == fsm.DriverEMQX {
-		if len(found) > 0 {
-			return found // the URLs would only say the same again
-		}
+	var nodes []driver.Member
+	if spec.Driver == fsm.DriverStatic {
+		nodes, _ = staticDriver{spec}.Members(ctx, nil)
+	} else if len(found) == 0 { // otherwise the URLs would only say the same again
 		found, nodes = c.checkURLs(ctx, &spec)
-	} else {
-		for name, address := range spec.Addresses {
-			nodes = append(nodes, Member{Name: name, Address: address})
-		}
 	}
 	return append(found, c.checkNodes(ctx, &spec, nodes)...)
 }
@@ -84,16 +80,14 @@ func checkReferences(spec *fsm.ClusterSpec) (found []Finding) {
 			found = append(found, Finding{Field: field, Text: detailOf(err) + " on this gateway", Wrong: true})
 		}
 	}
-	_, err := readCredential(spec.Credential)
+	_, err := driver.ReadCredential(spec.Credential)
 	refuse("credential", err)
-	_, err = readCredential(spec.Channel.Credential)
+	_, err = driver.ReadCredential(spec.Channel.Credential)
 	refuse("channel.credential", err)
-	if spec.ManagementCA != "" {
-		_, err = readCA(spec.ManagementCA)
-		refuse("management_ca", err)
-	}
-	if spec.TLS != nil && spec.TLS.CA != "" {
-		_, err = readCA(spec.TLS.CA)
+	_, err = driver.ReadCA(spec.ManagementCA)
+	refuse("management_ca", err)
+	if spec.TLS != nil {
+		_, err = driver.ReadCA(spec.TLS.CA)
 		refuse("tls.ca", err)
 	}
 	return found
@@ -101,7 +95,7 @@ func checkReferences(spec *fsm.ClusterSpec) (found []Finding) {
 
 // detailOf returns the words of an error without its class.
 func detailOf(err error) string {
-	if e, ok := err.(*Error); ok {
+	if e, ok := err.(*driver.Error); ok {
 		return e.Detail
 	}
 	return err.Error()
@@ -109,16 +103,15 @@ func detailOf(err error) string {
 
 // checkURLs asks all management URLs at the same time and returns the nodes of the first good answer. Discovery is content with one URL that answers,
 // so the spec is wrong only if none does.
-func (c *Checker) checkURLs(ctx context.Context, spec *fsm.ClusterSpec) (found []Finding, nodes []Member) {
-	h := newHTTPClient(c.guard)
-	defer h.close()
-	cred, _ := readCredential(spec.Credential) // checkReferences has read it
+func (c *Checker) checkURLs(ctx context.Context, spec *fsm.ClusterSpec) (found []Finding, nodes []driver.Member) {
+	h := driver.NewHTTPClient(c.guard)
+	defer h.Close()
 	results := make([]Finding, len(spec.ManagementURLs))
-	answers := make([][]Member, len(spec.ManagementURLs))
+	answers := make([][]driver.Member, len(spec.ManagementURLs))
 	var wg sync.WaitGroup
 	for i, raw := range spec.ManagementURLs {
 		wg.Go(func() {
-			results[i], answers[i] = c.checkURL(ctx, h, spec, raw, cred)
+			results[i], answers[i] = c.checkURL(ctx, h, *spec, raw)
 			results[i].Field = fmt.Sprintf("management_urls[%d]", i)
 		})
 	}
@@ -138,32 +131,19 @@ func (c *Checker) checkURLs(ctx context.Context, spec *fsm.ClusterSpec) (found [
 	return found, nodes
 }
 
-func (c *Checker) checkURL(ctx context.Context, h *httpClient, spec *fsm.ClusterSpec, raw string, cred credential) (Finding, []Member) {
-	base, err := emqxBase(raw)
-	if err != nil {
-		return Finding{Text: detailOf(err), Wrong: true}, nil
-	}
-	a, _, err := h.do(ctx, call{method: http.MethodGet, url: base.JoinPath("nodes"), cred: cred, ca: spec.ManagementCA})
-	if err == nil && bytes.Contains(a.body, []byte(`"urn:turnout:problem:`)) {
-		return Finding{Text: "this is the admin API of a gateway; give the URL of the brokers' management API here", Wrong: true}, nil
-	}
-	if err == nil {
-		err = statusError(a.status)
-	}
-	var members []Member
-	if err == nil {
-		members, err = parseEMQXNodes(a.body, *spec, base)
-	}
+func (c *Checker) checkURL(ctx context.Context, h *driver.HTTPClient, spec fsm.ClusterSpec, raw string) (Finding, []driver.Member) {
+	spec.ManagementURLs = []string{raw}
+	members, err := c.drivers.newDriver(spec, h).Members(ctx, nil)
 	if err == nil {
 		return Finding{}, members
 	}
 	f := Finding{Text: detailOf(err)}
-	switch ClassOf(err) {
-	case ClassUnauthorized, ClassRefusedAddress:
+	switch driver.ClassOf(err) {
+	case driver.ClassUnauthorized, driver.ClassRefusedAddress:
 		f.Wrong = true
-	case ClassBadAnswer, ClassUnreachable:
-		f.Wrong = ClassOf(err) == ClassBadAnswer || strings.HasSuffix(f.Text, plainPort)
-		if base.Scheme == "http" && c.speaksTLS(ctx, base) {
+	case driver.ClassBadAnswer, driver.ClassUnreachable:
+		f.Wrong = driver.ClassOf(err) == driver.ClassBadAnswer || strings.HasSuffix(f.Text, driver.PlainPort)
+		if base, err := url.Parse(raw); err == nil && base.Scheme == "http" && c.speaksTLS(ctx, base) {
 			f = Finding{Text: "the server uses TLS on this port; write https:// instead of http://", Wrong: true}
 		}
 	}
@@ -181,9 +161,9 @@ func (c *Checker) speaksTLS(ctx context.Context, u *url.URL) bool {
 }
 
 // checkNodes connects to nodes, all at the same time.
-func (c *Checker) checkNodes(ctx context.Context, spec *fsm.ClusterSpec, nodes []Member) (found []Finding) {
-	nodes = slices.DeleteFunc(nodes, func(m Member) bool { return m.Problem != "" || m.State == fsm.NodeDown })
-	slices.SortFunc(nodes, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) })
+func (c *Checker) checkNodes(ctx context.Context, spec *fsm.ClusterSpec, nodes []driver.Member) (found []Finding) {
+	nodes = slices.DeleteFunc(nodes, func(m driver.Member) bool { return m.Problem != "" || m.State == fsm.NodeDown })
+	slices.SortFunc(nodes, func(a, b driver.Member) int { return cmp.Compare(a.Name, b.Name) })
 	nodes = nodes[:min(len(nodes), maxCheckedNodes)]
 	results := make([]Finding, len(nodes))
 	var wg sync.WaitGroup

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 	"github.com/turnout-mqtt/turnout/proxy/cause"
 )
 
@@ -15,13 +16,13 @@ func (c *Checker) checkNode(ctx context.Context, spec *fsm.ClusterSpec, address 
 	first, cancel := context.WithTimeout(ctx, c.limits.first)
 	step, err := probeNode(first, c.guard, wanted, spec.TLS, address)
 	cancel()
-	switch ClassOf(err) {
-	case "", ClassNoCredential: // checkReferences has reported the CA
+	switch driver.ClassOf(err) {
+	case "", driver.ClassNoCredential: // checkReferences has reported the CA
 		return Finding{}
-	case ClassRefusedAddress: // upstream.allow is not about devices
+	case driver.ClassRefusedAddress: // upstream.allow is not about devices
 		return Finding{Text: "not tested, because upstream.allow does not include this address; devices are relayed there all the same"}
 	}
-	if ours := (*Error)(nil); errors.As(err, &ours) {
+	if ours := (*driver.Error)(nil); errors.As(err, &ours) {
 		return Finding{Text: ours.Detail}
 	}
 	link := cause.Link{Address: address, TLS: wanted.tls, ProxyHeader: wanted.proxyHeader, Step: step}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
 // finds compares findings with lines of the form "wrong field: part of the text" or "maybe field: part of the text".
@@ -35,7 +36,7 @@ func finds(t *testing.T, got []Finding, want ...string) {
 }
 
 // patientChecker does not run out of time on a busy machine.
-func patientChecker(g *Guard) *Checker {
+func patientChecker(g *driver.Guard) *Checker {
 	c := NewChecker(g)
 	c.limits = checkLimits{all: time.Minute, first: time.Minute, second: time.Minute}
 	return c
@@ -136,7 +137,7 @@ func TestCheckURLs(t *testing.T) {
 // TestCheckKeepsToTheGuard checks a cluster on loopback, which is not allowed by default. Devices may use such nodes all the same.
 func TestCheckKeepsToTheGuard(t *testing.T) {
 	t.Parallel()
-	g, err := NewGuard(DefaultConfig())
+	g, err := driver.NewGuard(driver.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}

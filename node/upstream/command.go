@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"strings"
@@ -9,28 +10,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
-
-// Outcome is what is known about a command after it was handed over. The set is closed; the texts are the API's.
-type Outcome string
-
-// The outcomes.
-const (
-	Dispatched   Outcome = "dispatched"    // the broker took it, and the device is subscribed
-	NoSubscriber Outcome = "no_subscriber" // the broker took it, and the device is not subscribed
-	Accepted     Outcome = "accepted"      // the broker took it and does not tell more; the device is not known to be away
-	Offline      Outcome = "offline"       // the broker took it, and it or the gateways say that the device is not connected
-	Rejected     Outcome = "rejected"      // certainly not taken: refused here or by the broker, or never handed over
-	Unknown      Outcome = "unknown"       // it may or may not have been taken: no answer in time
-)
-
-// Result is the outcome with a sentence for people, in words of this package.
-type Result struct {
-	Outcome Outcome
-	Detail  string
-}
-
-func rejected(detail string) Result { return Result{Outcome: Rejected, Detail: detail} }
 
 // Parts are the fields of a device's CONNECT as far as they are known; empty when not.
 type Parts struct {
@@ -69,7 +50,7 @@ const (
 // CommanderOptions are what a Commander needs; all fields are.
 type CommanderOptions struct {
 	Tables *fsm.Tables
-	Guard  *Guard
+	Guard  *driver.Guard
 	// Gateway tells this gateway's id, which is asked for when the first MQTT connection opens; its first eight characters are part
 	// of the client identifiers.
 	Gateway func() fsm.GatewayID
@@ -80,11 +61,12 @@ type CommanderOptions struct {
 
 // Commander hands commands for devices to their cluster's channel. It may be used by any number of goroutines.
 type Commander struct {
-	o      CommanderOptions
-	http   *httpClient
-	mqtt   *mqttPool
-	recent *recentCommands
-	slots  chan struct{} // one for each command on its way
+	o       CommanderOptions
+	drivers driverTable
+	http    *driver.HTTPClient
+	mqtt    *mqttPool
+	recent  *recentCommands
+	slots   chan struct{} // one for each command on its way
 
 	ctx    context.Context // of the commands on their way and of follow
 	cancel context.CancelFunc
@@ -98,8 +80,8 @@ type Commander struct {
 func NewCommander(o CommanderOptions) *Commander {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Commander{
-		o: o, http: newHTTPClient(o.Guard), mqtt: newMQTTPool(o), recent: newRecentCommands(o.Now),
-		slots: make(chan struct{}, maxInFlight), ctx: ctx, cancel: cancel,
+		o: o, http: driver.NewHTTPClient(o.Guard), mqtt: newMQTTPool(o), recent: newRecentCommands(o.Now),
+		slots: make(chan struct{}, maxInFlight), ctx: ctx, cancel: cancel, drivers: builtinDrivers(),
 	}
 }
 
@@ -114,7 +96,7 @@ func (c *Commander) Close() {
 	c.cancel()
 	c.wg.Wait()
 	c.mqtt.close()
-	c.http.close()
+	c.http.Close()
 }
 
 // spawn runs f in a goroutine that Close waits for; false after Close.
@@ -157,9 +139,9 @@ func (c *Commander) follow() {
 
 // Send hands a command over and returns what is known afterwards. A command that is on its way goes on when ctx ends: the caller then
 // gets Unknown, and a second call with the same ID the true outcome.
-func (c *Commander) Send(ctx context.Context, t Target, cmd Command) Result {
+func (c *Commander) Send(ctx context.Context, t Target, cmd Command) driver.Result {
 	if t.Cluster == nil {
-		return rejected("the device has no cluster")
+		return driver.Reject("the device has no cluster")
 	}
 	r := c.send(ctx, t, cmd)
 	kind := t.Cluster.Spec.Channel.Kind
@@ -170,17 +152,17 @@ func (c *Commander) Send(ctx context.Context, t Target, cmd Command) Result {
 	return r
 }
 
-func (c *Commander) send(ctx context.Context, t Target, cmd Command) Result {
+func (c *Commander) send(ctx context.Context, t Target, cmd Command) driver.Result {
 	m, why := prepare(t, cmd)
 	if why != "" {
-		return rejected(why)
+		return driver.Reject(why)
 	}
 	flight, first, why := c.recent.begin(t.Key, cmd.ID, cmd.Payload)
 	if why != "" {
-		return rejected(why)
+		return driver.Reject(why)
 	}
 	if first && !c.launch(flight, t, m) {
-		c.recent.finish(flight, rejected("the gateway has too many commands on their way, or is stopping"))
+		c.recent.finish(flight, driver.Reject("the gateway has too many commands on their way, or is stopping"))
 	}
 	select {
 	case <-flight.done:
@@ -191,12 +173,12 @@ func (c *Commander) send(ctx context.Context, t Target, cmd Command) Result {
 	case <-flight.done: // both were ready
 		return flight.result
 	default:
-		return Result{Outcome: Unknown, Detail: "the caller did not wait for the answer"}
+		return driver.Result{Outcome: driver.Unknown, Detail: "the caller did not wait for the answer"}
 	}
 }
 
 // launch carries the command out in a goroutine of its own; false when there is no room for it.
-func (c *Commander) launch(f *flight, t Target, m message) bool {
+func (c *Commander) launch(f *flight, t Target, m driver.Message) bool {
 	select {
 	case c.slots <- struct{}{}:
 	default:
@@ -216,43 +198,54 @@ func (c *Commander) launch(f *flight, t Target, m message) bool {
 	return ok
 }
 
-func (c *Commander) handOver(ctx context.Context, t Target, m message) Result {
-	if t.Cluster.Spec.Channel.Kind == fsm.ChannelEMQX {
-		return c.publishEMQX(ctx, t, m)
+// handOver publishes through the driver that the channel names. A static cluster may publish through EMQX, for example.
+func (c *Commander) handOver(ctx context.Context, t Target, m driver.Message) driver.Result {
+	spec, channel := t.Cluster.Spec, t.Cluster.Spec.Channel
+	if channel.Kind == fsm.ChannelMQTT {
+		return resultForDevice(ctx, nil, t, m.Topic, c.mqtt.publish(ctx, t, m))
 	}
-	return aboutDevice(t.Presence, c.mqtt.publish(ctx, t, m))
+	if channel.URL != "" { // another server, which must not get the management credential
+		spec.ManagementURLs, spec.ManagementCA, spec.Credential = []string{channel.URL}, "", ""
+	}
+	spec.Driver, spec.Credential = channel.Kind, cmp.Or(channel.Credential, spec.Credential)
+	publisher, ok := c.drivers.newDriver(spec, c.http).(driver.Publisher)
+	if !ok {
+		return driver.Reject("this gateway cannot publish through this kind of channel")
+	}
+	if _, err := driver.ReadCredential(spec.Credential); err != nil {
+		return driver.Reject("the channel's credential is not usable: " + err.Error())
+	}
+	r, clients := publisher.Publish(ctx, m)
+	return resultForDevice(ctx, clients, t, m.Topic, r)
 }
 
-// message is a command with everything filled in.
-type message struct {
-	id      string
-	topic   string
-	payload []byte
-	qos     uint8
-	expiry  uint32 // seconds, 0 for none
+// SessionDeleter returns the driver of a cluster if it can delete sessions, and otherwise nil.
+func (c *Commander) SessionDeleter(cluster *fsm.Cluster) driver.SessionDeleter {
+	d, _ := c.drivers.newDriver(cluster.Spec, c.http).(driver.SessionDeleter)
+	return d
 }
 
 // prepare checks a command against its channel and fills in the topic; why is empty when all is well.
-func prepare(t Target, cmd Command) (m message, why string) {
+func prepare(t Target, cmd Command) (m driver.Message, why string) {
 	ch := &t.Cluster.Spec.Channel
-	m = message{id: cmd.ID, payload: cmd.Payload, qos: ch.QoS, expiry: ch.ExpirySeconds}
+	m = driver.Message{ID: cmd.ID, Payload: cmd.Payload, QoS: ch.QoS, Expiry: ch.ExpirySeconds}
 	if cmd.QoS != nil {
-		m.qos = *cmd.QoS
+		m.QoS = *cmd.QoS
 	}
 	if cmd.ExpirySeconds != nil {
-		m.expiry = *cmd.ExpirySeconds
+		m.Expiry = *cmd.ExpirySeconds
 	}
 	switch {
-	case ch.Kind != fsm.ChannelEMQX && ch.Kind != fsm.ChannelMQTT:
+	case ch.Kind == fsm.ChannelNone:
 		return m, "the device's cluster has no command channel; turnout cluster set --channel gives it one"
 	case len(cmd.Payload) > int(ch.MaxBytes):
 		return m, "the payload is larger than the channel takes"
-	case m.qos > 1:
+	case m.QoS > 1:
 		return m, "the QoS must be 0 or 1"
-	case cmd.ID != "" && (len(cmd.ID) > maxIDBytes || !printable(cmd.ID)):
+	case cmd.ID != "" && (len(cmd.ID) > maxIDBytes || !driver.IsPrintable(cmd.ID)):
 		return m, "the command id must be at most 128 bytes of printable text"
 	}
-	m.topic, why = fillTopic(ch.Topic, t)
+	m.Topic, why = fillTopic(ch.Topic, t)
 	return m, why
 }
 

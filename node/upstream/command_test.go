@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
 // clock is a time that tests move.
@@ -102,10 +103,10 @@ func TestPrepare(t *testing.T) {
 	x := target(fsm.ChannelEMQX, "")
 	x.Cluster.Spec.Channel.ExpirySeconds = 60
 	m, _ := prepare(x, Command{})
-	if m.qos != 1 || m.expiry != 60 {
+	if m.QoS != 1 || m.Expiry != 60 {
 		t.Errorf("the channel's defaults are not used: %+v", m)
 	}
-	if m, _ = prepare(x, Command{QoS: ptr[uint8](0), ExpirySeconds: ptr[uint32](0)}); m.qos != 0 || m.expiry != 0 {
+	if m, _ = prepare(x, Command{QoS: ptr[uint8](0), ExpirySeconds: ptr[uint32](0)}); m.QoS != 0 || m.Expiry != 0 {
 		t.Errorf("the command's own values are not used: %+v", m)
 	}
 }
@@ -140,40 +141,40 @@ func TestIdempotency(t *testing.T) {
 	p := newPublishAPI(t, reply(202, `{"reason_code":16}`))
 	c, k := newCommander(t, newFakeLog(), newTestMetrics())
 	x := target(fsm.ChannelEMQX, p.url)
-	send := func(x Target, id, payload string, want Outcome, calls int64) {
+	send := func(x Target, id, payload string, want driver.Outcome, calls int64) {
 		t.Helper()
 		r := c.Send(t.Context(), x, Command{ID: id, Payload: []byte(payload)})
 		if r.Outcome != want || p.calls.Load() != calls {
 			t.Fatalf("got %+v after %d calls, want %s after %d", r, p.calls.Load(), want, calls)
 		}
 	}
-	send(x, "c-1", "on", NoSubscriber, 1)
+	send(x, "c-1", "on", driver.NoSubscriber, 1)
 	p.set(reply(200, `{"id":"000618A2C4D1E3F5F443000012AB0001"}`))
-	send(x, "c-1", "on", NoSubscriber, 1)   // the earlier result
-	send(x, "c-1", "off", Rejected, 1)      // the same id for something else
-	send(x, "c-2", "on", Dispatched, 2)     // another id
-	send(x, "", "on", Dispatched, 3)        // no id, no memory
-	send(x, "", "on", Dispatched, 4)        //
-	other := x                              //
-	other.Key = "meter-2"                   //
-	send(other, "c-1", "on", Dispatched, 5) // another device
+	send(x, "c-1", "on", driver.NoSubscriber, 1)   // the earlier result
+	send(x, "c-1", "off", driver.Rejected, 1)      // the same id for something else
+	send(x, "c-2", "on", driver.Dispatched, 2)     // another id
+	send(x, "", "on", driver.Dispatched, 3)        // no id, no memory
+	send(x, "", "on", driver.Dispatched, 4)        //
+	other := x                                     //
+	other.Key = "meter-2"                          //
+	send(other, "c-1", "on", driver.Dispatched, 5) // another device
 	k.advance(idempotencyTime - time.Second)
-	send(x, "c-1", "on", NoSubscriber, 5)
+	send(x, "c-1", "on", driver.NoSubscriber, 5)
 	k.advance(2 * time.Second)
-	send(x, "c-1", "on", Dispatched, 6) // long ago
+	send(x, "c-1", "on", driver.Dispatched, 6) // long ago
 
 	// What was certainly not taken may be tried again, what may have been must not.
 	gone := target(fsm.ChannelEMQX, "http://127.0.0.1:1")
-	send(gone, "c-3", "on", Rejected, 6)
-	send(x, "c-3", "on", Dispatched, 7)
+	send(gone, "c-3", "on", driver.Rejected, 6)
+	send(x, "c-3", "on", driver.Dispatched, 7)
 	p.set(reply(503, ""))
-	send(x, "c-4", "on", Unknown, 8)
+	send(x, "c-4", "on", driver.Unknown, 8)
 	p.set(reply(200, `{"id":"1"}`))
-	send(x, "c-4", "on", Unknown, 8)
+	send(x, "c-4", "on", driver.Unknown, 8)
 	p.set(reply(429, ""))
-	send(x, "c-5", "on", Rejected, 9)
+	send(x, "c-5", "on", driver.Rejected, 9)
 	p.set(reply(200, `{"id":"1"}`))
-	send(x, "c-5", "on", Dispatched, 10)
+	send(x, "c-5", "on", driver.Dispatched, 10)
 }
 
 // Concurrent duplicates make one publish, and all learn its result; a caller who leaves does not end it.
@@ -187,23 +188,23 @@ func TestIdempotencyConcurrent(t *testing.T) {
 	c, _ := newCommander(t, newFakeLog(), newTestMetrics())
 	x := target(fsm.ChannelEMQX, p.url)
 	ctx, cancel := context.WithCancel(t.Context())
-	first := make(chan Result, 1)
+	first := make(chan driver.Result, 1)
 	go func() { first <- c.Send(ctx, x, Command{ID: "c", Payload: []byte("p")}) }()
 	<-entered
 	cancel()
-	if r := <-first; r.Outcome != Unknown {
+	if r := <-first; r.Outcome != driver.Unknown {
 		t.Errorf("the caller who left got %+v", r)
 	}
-	results := make(chan Result)
+	results := make(chan driver.Result)
 	for range 10 {
 		go func() { results <- c.Send(t.Context(), x, Command{ID: "c", Payload: []byte("p")}) }()
 	}
-	if r := c.Send(t.Context(), x, Command{ID: "c", Payload: []byte("q")}); r.Outcome != Rejected {
+	if r := c.Send(t.Context(), x, Command{ID: "c", Payload: []byte("q")}); r.Outcome != driver.Rejected {
 		t.Errorf("another payload meanwhile: got %+v", r)
 	}
 	close(release)
 	for range 10 {
-		if r := <-results; r.Outcome != Dispatched {
+		if r := <-results; r.Outcome != driver.Dispatched {
 			t.Errorf("got %+v", r)
 		}
 	}
@@ -220,7 +221,7 @@ func TestRecentBounds(t *testing.T) {
 		if !first {
 			t.Fatal("a new id is not new")
 		}
-		r.finish(f, Result{Outcome: Accepted})
+		r.finish(f, driver.Result{Outcome: driver.Accepted})
 	}
 	if len(r.flights) != idempotencySize || r.order.Len() != idempotencySize {
 		t.Errorf("%d and %d remembered, want %d", len(r.flights), r.order.Len(), idempotencySize)
@@ -240,21 +241,21 @@ func TestBusyAndClosed(t *testing.T) {
 	for range maxInFlight {
 		c.slots <- struct{}{}
 	}
-	if r := c.Send(t.Context(), x, Command{ID: "c"}); r.Outcome != Rejected {
+	if r := c.Send(t.Context(), x, Command{ID: "c"}); r.Outcome != driver.Rejected {
 		t.Errorf("no room: got %+v", r)
 	}
 	for range maxInFlight {
 		<-c.slots
 	}
-	if r := c.Send(t.Context(), x, Command{ID: "c"}); r.Outcome != Dispatched {
+	if r := c.Send(t.Context(), x, Command{ID: "c"}); r.Outcome != driver.Dispatched {
 		t.Errorf("room again: got %+v", r)
 	}
-	if r := c.Send(t.Context(), Target{Key: "k"}, Command{}); r.Outcome != Rejected {
+	if r := c.Send(t.Context(), Target{Key: "k"}, Command{}); r.Outcome != driver.Rejected {
 		t.Errorf("no cluster: got %+v", r)
 	}
 	c.Close()
 	c.Close()
-	if r := c.Send(t.Context(), x, Command{ID: "d"}); r.Outcome != Rejected {
+	if r := c.Send(t.Context(), x, Command{ID: "d"}); r.Outcome != driver.Rejected {
 		t.Errorf("closed: got %+v", r)
 	}
 }

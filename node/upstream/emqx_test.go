@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
 // nodes5 is an answer of EMQX 5.8: two cores, a replicant and a stopped core, which carries three keys alone.
@@ -22,82 +23,6 @@ const nodes5 = `[
  {"node":"emqx@10.20.7.32","node_status":"running","role":"core","load1":"0.42","uptime":"12"},
  {"node":"emqx@repl-0.iot.svc.cluster.local","node_status":"running","role":"replicant","something_new":{"a":[1]}},
  {"node":"emqx@emqx-1.iot.svc.cluster.local","node_status":"stopped","role":"core"}]`
-
-func TestParseEMQXNodes(t *testing.T) {
-	up, down, suspect := fsm.NodeUp, fsm.NodeDown, fsm.NodeSuspect
-	tests := []struct {
-		name, body string
-		want       []Member // nil: bad answer
-	}{
-		{"cluster of 5.8", nodes5, []Member{
-			{Name: "emqx@emqx-0.iot.svc.cluster.local", State: up, Address: "emqx-0.iot.svc.cluster.local:1883"},
-			{Name: "emqx@10.20.7.32", State: up, Address: "10.20.7.32:1883"},
-			{Name: "emqx@repl-0.iot.svc.cluster.local", State: up, Address: "repl-0.iot.svc.cluster.local:1883", Replicant: true},
-			{Name: "emqx@emqx-1.iot.svc.cluster.local", State: down, Address: "emqx-1.iot.svc.cluster.local:1883"},
-		}},
-		{"5.0.4 writes Running", `[{"node":"emqx@10.0.0.1","node_status":"Running"}]`, []Member{{Name: "emqx@10.0.0.1", State: up, Address: "10.0.0.1:1883"}}},
-		{"5.0.20 without live_connections", `[{"node":"emqx@10.0.0.1","node_status":"running","connections":3}]`, []Member{{Name: "emqx@10.0.0.1", State: up, Address: "10.0.0.1:1883"}}},
-		{"booleans", `[{"node":"emqx@10.0.0.1","node_status":true},{"node":"emqx@10.0.0.2","node_status":false}]`, []Member{
-			{Name: "emqx@10.0.0.1", State: up, Address: "10.0.0.1:1883"}, {Name: "emqx@10.0.0.2", State: down, Address: "10.0.0.2:1883"}}},
-		{"error, unknown and absent status", `[{"node":"emqx@10.0.0.1","error":"nodedown"},{"node":"emqx@10.0.0.2","node_status":"odd"},{"node":"emqx@10.0.0.3"}]`, []Member{
-			{Name: "emqx@10.0.0.1", State: suspect, Address: "10.0.0.1:1883"}, {Name: "emqx@10.0.0.2", State: suspect, Address: "10.0.0.2:1883"},
-			{Name: "emqx@10.0.0.3", State: suspect, Address: "10.0.0.3:1883"}}},
-		{"listed twice", `[{"node":"emqx@10.0.0.1","node_status":"running"},{"node":"emqx@10.0.0.1","node_status":"stopped"}]`, []Member{
-			{Name: "emqx@10.0.0.1", State: up, Address: "10.0.0.1:1883"}}},
-		{"loopback name", `[{"node":"emqx@127.0.0.1","node_status":"running"}]`, []Member{{Name: "emqx@127.0.0.1", State: up, Address: "mgmt.example.com:1883"}}},
-		{"some entries not usable", `[{"node":"emqx@10.0.0.1","node_status":"running"},{"node":"emqx"},{"node":7},{}]`, []Member{
-			{Name: "emqx@10.0.0.1", State: up, Address: "10.0.0.1:1883"},
-			{Name: "emqx", State: suspect, Problem: "a node name that is not of the form name@host"},
-			{Problem: "an entry without a node name"}, {Problem: "an entry without a node name"}}},
-		{"empty list", `[]`, nil},
-		{"null", `null`, nil},
-		{"nothing", ``, nil},
-		{"no usable entry", `[{"node":"a@b@c"}]`, nil},
-		{"object", `{"code":0,"data":[{"node":"emqx@10.0.0.1","node_status":"Running"}]}`, nil},
-		{"entries are not objects", `["emqx@10.0.0.1"]`, nil},
-		{"HTML", `<html>hello</html>`, nil},
-		{"cut short", nodes5[:200], nil},
-		{"text behind", `[{"node":"emqx@10.0.0.1","node_status":"running"}] and more`, nil},
-		{"too many", "[" + strings.Repeat(`{"node":"a@b"},`, 200) + `{"node":"a@b"}]`, nil},
-		{"deep nesting", strings.Repeat("[", 100_000), nil},
-	}
-	base, err := emqxBase("http://mgmt.example.com:18083")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
-			got, err := parseEMQXNodes([]byte(tt.body), fsm.DefaultSpec(), base)
-			if tt.want == nil {
-				if ClassOf(err) != ClassBadAnswer || got != nil {
-					t.Fatalf("got %v, %v, want a bad answer", got, err)
-				}
-				return
-			}
-			if diff := cmp.Diff(tt.want, got); err != nil || diff != "" {
-				t.Fatalf("%v, (-want +got):\n%s", err, diff)
-			}
-		})
-	}
-}
-
-func TestEMQXBase(t *testing.T) {
-	for raw, want := range map[string]string{
-		"http://h:18083":         "http://h:18083/api/v5/nodes",
-		"http://h:18083/":        "http://h:18083/api/v5/nodes",
-		"https://h/emqx/api/v5/": "https://h/emqx/api/v5/nodes",
-		"https://h/api/v5":       "https://h/api/v5/nodes",
-		"http://[fd00::1]:18083": "http://[fd00::1]:18083/api/v5/nodes",
-	} {
-		u, err := emqxBase(raw)
-		if err != nil || u.JoinPath("nodes").String() != want {
-			t.Errorf("%s: got %v, %v, want %s", raw, u, err, want)
-		}
-	}
-	if _, err := emqxBase("http://"); err == nil {
-		t.Error("a URL without a host is taken")
-	}
-}
 
 // fake returns the URL of a server that is closed with the test.
 func fake(t *testing.T, h http.HandlerFunc) string {
@@ -141,7 +66,7 @@ func TestEMQXMembers(t *testing.T) {
 	crash := fake(t, reply(500, `{"code":"INTERNAL_ERROR","message":"s3cret-body"}`))
 	garbage := fake(t, reply(200, "\x00\x01s3cret-body"))
 	empty := fake(t, reply(200, "[]"))
-	oversize := fake(t, reply(200, "["+strings.Repeat(" ", maxBodyBytes)+"]"))
+	oversize := fake(t, reply(200, "["+strings.Repeat(" ", driver.MaxBodyBytes)+"]"))
 	redirect := fake(t, func(w http.ResponseWriter, r *http.Request) {
 		http.Redirect(w, r, good+"/api/v5/nodes", http.StatusFound)
 	})
@@ -160,7 +85,7 @@ func TestEMQXMembers(t *testing.T) {
 		name  string
 		urls  []string
 		ref   string
-		class Class
+		class driver.Class
 	}{
 		{"good", []string{good}, "", ""},
 		{"another path", []string{otherPath + "/behind/proxy"}, "", ""},
@@ -169,26 +94,26 @@ func TestEMQXMembers(t *testing.T) {
 		{"first URL answers nonsense", []string{garbage, empty, html404, good}, "", ""},
 		{"first URL refuses the key", []string{wrongKey, good}, "", ""},
 		{"all but the last refuse", []string{wrongKey, weakRole, gone, starting, good}, "", ""},
-		{"wrong key", []string{wrongKey}, "", ClassUnauthorized},
-		{"wrong key everywhere", []string{wrongKey, wrongKey}, "", ClassUnauthorized},
-		{"a refused key is told first", []string{gone, wrongKey, starting}, "", ClassUnauthorized},
-		{"header error", []string{noHeader}, "", ClassUnauthorized},
-		{"weak role", []string{weakRole}, "", ClassUnauthorized},
-		{"HTML 404", []string{html404}, "", ClassBadAnswer},
-		{"503", []string{starting}, "", ClassServerError},
-		{"500", []string{crash}, "", ClassServerError},
-		{"garbage", []string{garbage}, "", ClassBadAnswer},
-		{"empty", []string{empty}, "", ClassBadAnswer},
-		{"oversize", []string{oversize}, "", ClassBadAnswer},
-		{"redirect", []string{redirect}, "", ClassBadAnswer},
-		{"cut short", []string{truncated}, "", ClassBadAnswer},
-		{"gone", []string{gone}, "", ClassUnreachable},
-		{"the worst is told", []string{gone, starting, html404}, "", ClassBadAnswer},
-		{"metadata service", []string{"http://169.254.169.254/latest"}, "", ClassRefusedAddress},
-		{"no credential", []string{good}, "env:TURNOUT_TEST_NONE", ClassNoCredential},
+		{"wrong key", []string{wrongKey}, "", driver.ClassUnauthorized},
+		{"wrong key everywhere", []string{wrongKey, wrongKey}, "", driver.ClassUnauthorized},
+		{"a refused key is told first", []string{gone, wrongKey, starting}, "", driver.ClassUnauthorized},
+		{"header error", []string{noHeader}, "", driver.ClassUnauthorized},
+		{"weak role", []string{weakRole}, "", driver.ClassUnauthorized},
+		{"HTML 404", []string{html404}, "", driver.ClassBadAnswer},
+		{"503", []string{starting}, "", driver.ClassServerError},
+		{"500", []string{crash}, "", driver.ClassServerError},
+		{"garbage", []string{garbage}, "", driver.ClassBadAnswer},
+		{"empty", []string{empty}, "", driver.ClassBadAnswer},
+		{"oversize", []string{oversize}, "", driver.ClassBadAnswer},
+		{"redirect", []string{redirect}, "", driver.ClassBadAnswer},
+		{"cut short", []string{truncated}, "", driver.ClassBadAnswer},
+		{"gone", []string{gone}, "", driver.ClassUnreachable},
+		{"the worst is told", []string{gone, starting, html404}, "", driver.ClassBadAnswer},
+		{"metadata service", []string{"http://169.254.169.254/latest"}, "", driver.ClassRefusedAddress},
+		{"no credential", []string{good}, "env:TURNOUT_TEST_NONE", driver.ClassNoCredential},
 	}
-	h := newHTTPClient(loopback(t))
-	t.Cleanup(h.close)
+	h := driver.NewHTTPClient(loopback(t))
+	t.Cleanup(h.Close)
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Setenv("HTTP_PROXY", gone)
@@ -198,7 +123,7 @@ func TestEMQXMembers(t *testing.T) {
 				spec.Credential = tt.ref
 			}
 			members, err := newDriver(spec, h).Members(t.Context(), nil)
-			if ClassOf(err) != tt.class || (len(members) == 4) != (tt.class == "") {
+			if driver.ClassOf(err) != tt.class || (len(members) == 4) != (tt.class == "") {
 				t.Fatalf("got %v, %v, want class %q", members, err, tt.class)
 			}
 			if err != nil && (strings.Contains(err.Error(), "s3cret") || strings.Contains(err.Error(), "http://")) {
@@ -209,7 +134,7 @@ func TestEMQXMembers(t *testing.T) {
 	t.Run("hanging", func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
-		if _, err := newDriver(emqxSpec(hanging, good), h).Members(ctx, nil); ClassOf(err) != ClassUnreachable {
+		if _, err := newDriver(emqxSpec(hanging, good), h).Members(ctx, nil); driver.ClassOf(err) != driver.ClassUnreachable {
 			t.Fatalf("got %v", err)
 		}
 	})
@@ -220,11 +145,11 @@ func TestStaticMembers(t *testing.T) {
 	spec.Driver = fsm.DriverStatic
 	spec.Addresses = map[fsm.NodeName]string{"b": "10.0.0.2:1883", "a": "10.0.0.1:1883"}
 	got, err := newDriver(spec, nil).Members(t.Context(), nil)
-	want := []Member{{Name: "a", State: fsm.NodeUp, Address: "10.0.0.1:1883"}, {Name: "b", State: fsm.NodeUp, Address: "10.0.0.2:1883"}}
+	want := []driver.Member{{Name: "a", State: fsm.NodeUp, Address: "10.0.0.1:1883"}, {Name: "b", State: fsm.NodeUp, Address: "10.0.0.2:1883"}}
 	if diff := cmp.Diff(want, got); err != nil || diff != "" {
 		t.Fatalf("%v, (-want +got):\n%s", err, diff)
 	}
-	if _, err := (staticDriver{}).Members(t.Context(), nil); ClassOf(err) != ClassBadAnswer {
+	if _, err := (staticDriver{}).Members(t.Context(), nil); driver.ClassOf(err) != driver.ClassBadAnswer {
 		t.Fatalf("empty table: got %v", err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 	"github.com/turnout-mqtt/turnout/test/harness/await"
 )
 
@@ -20,9 +21,9 @@ func TestMain(m *testing.M) {
 var waitFor = await.True // waits for a condition
 
 // loopback returns a guard that lets tests reach their own servers.
-func loopback(t *testing.T) *Guard {
+func loopback(t *testing.T) *driver.Guard {
 	t.Helper()
-	g, err := NewGuard(Config{Allow: []string{"127.0.0.0/8", "::1/128"}})
+	g, err := driver.NewGuard(driver.Config{Allow: []string{"127.0.0.0/8", "::1/128"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,3 +57,5 @@ func emqxSpec(urls ...string) fsm.ClusterSpec {
 	s.ManagementURLs = urls
 	return s
 }
+
+var newDriver = builtinDrivers().newDriver

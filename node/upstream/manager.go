@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
 // Proposer writes a command into the replicated tables and returns once the local tables show it.
@@ -20,7 +21,7 @@ type Proposer interface {
 type Options struct {
 	Tables   *fsm.Tables
 	Proposer Proposer
-	Guard    *Guard
+	Guard    *driver.Guard
 	Logger   *slog.Logger
 	Metrics  *Metrics
 	Now      func() time.Time
@@ -28,8 +29,9 @@ type Options struct {
 
 // Manager is the discovery of broker clusters: the tables' spec of each cluster in, changes of its members out.
 type Manager struct {
-	o      Options
-	second time.Duration // length of a second of a spec; tests shorten it
+	o       Options
+	drivers driverTable
+	second  time.Duration // length of a second of a spec; tests shorten it
 
 	mu     sync.Mutex // guards status
 	status map[fsm.ClusterName]PollStatus
@@ -37,16 +39,16 @@ type Manager struct {
 
 // PollStatus is how the polls of a cluster went since this gateway became the leader or its spec changed.
 type PollStatus struct {
-	LastOK    time.Time // zero: never
-	LastError Class     // of the last poll, empty when it succeeded
-	Members   int       // entries of the last good answer
-	Alarms    []Alarm   // standing now
-	tls       string    // what is wrong with certificates or TLS, if that is why the last poll failed
+	LastOK    time.Time    // zero: never
+	LastError driver.Class // of the last poll, empty when it succeeded
+	Members   int          // entries of the last good answer
+	Alarms    []Alarm      // standing now
+	tls       string       // what is wrong with certificates or TLS, if that is why the last poll failed
 }
 
 // NewManager returns a manager that does nothing until Run.
 func NewManager(o Options) *Manager {
-	return &Manager{o: o, second: time.Second, status: map[fsm.ClusterName]PollStatus{}}
+	return &Manager{o: o, drivers: builtinDrivers(), second: time.Second, status: map[fsm.ClusterName]PollStatus{}}
 }
 
 // Status returns the state of every cluster that is polled; empty on a gateway that is not the leader.
@@ -65,8 +67,8 @@ func (m *Manager) Status() map[fsm.ClusterName]PollStatus {
 // it while this gateway leads, one Run at a time. What it remembers of misses and removals ends with it, which makes a new leader
 // slower to remove a node, never faster.
 func (m *Manager) Run(ctx context.Context) error {
-	h := newHTTPClient(m.o.Guard)
-	defer h.close()
+	h := driver.NewHTTPClient(m.o.Guard)
+	defer h.Close()
 	running := map[fsm.ClusterID]*pollLoop{}
 	defer func() {
 		for _, l := range running {
@@ -88,7 +90,7 @@ func (m *Manager) Run(ctx context.Context) error {
 
 // reconcile starts, restarts and stops poll loops. A changed spec means a new loop: it polls at once and remembers nothing, because
 // misses counted under another URL say nothing about this one.
-func (m *Manager) reconcile(ctx context.Context, topo *fsm.Topology, h *httpClient, running map[fsm.ClusterID]*pollLoop) {
+func (m *Manager) reconcile(ctx context.Context, topo *fsm.Topology, h *driver.HTTPClient, running map[fsm.ClusterID]*pollLoop) {
 	for id, l := range running {
 		c := topo.ClusterByID(id)
 		if l.follows(c) {
@@ -120,7 +122,7 @@ func (m *Manager) setStatus(name fsm.ClusterName, s *PollStatus) {
 }
 
 // start begins the poll loop of a cluster. The loop belongs to whoever called; it ends with ctx or stop.
-func (m *Manager) start(ctx context.Context, c *fsm.Cluster, h *httpClient) *pollLoop {
+func (m *Manager) start(ctx context.Context, c *fsm.Cluster, h *driver.HTTPClient) *pollLoop {
 	ctx, cancel := context.WithCancel(ctx)
 	l := m.prepare(c, h, cancel)
 	go l.run(ctx)
@@ -128,9 +130,9 @@ func (m *Manager) start(ctx context.Context, c *fsm.Cluster, h *httpClient) *pol
 }
 
 // prepare makes a poll loop without starting it.
-func (m *Manager) prepare(c *fsm.Cluster, h *httpClient, cancel context.CancelFunc) *pollLoop {
+func (m *Manager) prepare(c *fsm.Cluster, h *driver.HTTPClient, cancel context.CancelFunc) *pollLoop {
 	l := &pollLoop{
-		m: m, id: c.ID, name: c.Name, version: c.Version, spec: c.Spec, driver: newDriver(c.Spec, h),
+		m: m, id: c.ID, name: c.Name, version: c.Version, spec: c.Spec, driver: m.drivers.newDriver(c.Spec, h),
 		log:    m.o.Logger.With("cluster", string(c.Name)),
 		misses: map[fsm.NodeName]uint32{}, silences: newSilences(), cancel: cancel, done: make(chan struct{}),
 	}

@@ -2,7 +2,6 @@ package upstream
 
 import (
 	"bytes"
-	"errors"
 	"io"
 	"log/slog"
 	"net/http"
@@ -14,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
 func TestDiscovery(t *testing.T) {
@@ -73,14 +73,14 @@ func TestFailedPollsChangeNothing(t *testing.T) {
 		name   string
 		status int
 		body   string
-		want   Class
+		want   driver.Class
 		alarm  AlarmKind
 	}{
-		{"empty list", 200, "[]", ClassBadAnswer, ""},
-		{"HTML", 200, "<html>", ClassBadAnswer, ""},
-		{"no such path", 404, "<html>", ClassBadAnswer, ""},
-		{"starting", 503, "", ClassServerError, ""},
-		{"wrong key", 401, `{"code":"BAD_API_KEY_OR_SECRET"}`, ClassUnauthorized, AlarmUnauthorized},
+		{"empty list", 200, "[]", driver.ClassBadAnswer, ""},
+		{"HTML", 200, "<html>", driver.ClassBadAnswer, ""},
+		{"no such path", 404, "<html>", driver.ClassBadAnswer, ""},
+		{"starting", 503, "", driver.ClassServerError, ""},
+		{"wrong key", 401, `{"code":"BAD_API_KEY_OR_SECRET"}`, driver.ClassUnauthorized, AlarmUnauthorized},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -237,7 +237,7 @@ func TestSpecChange(t *testing.T) {
 	second.answer(403, "")
 	spec.Weight++
 	l.put(t, "west", spec)
-	waitFor(t, "refusal", func() bool { return m.Status()["west"].LastError == ClassUnauthorized })
+	waitFor(t, "refusal", func() bool { return m.Status()["west"].LastError == driver.ClassUnauthorized })
 	second.list("e@1/running e@2/running")
 	spec.Weight++
 	l.put(t, "west", spec)
@@ -332,15 +332,8 @@ func TestHangingAPI(t *testing.T) {
 	waitFor(t, "members", func() bool { return l.nodes("west") == "e@1/up" })
 	start := time.Now()
 	stop()
-	if d := time.Since(start); d > httpTimeout/2 {
+	if d := time.Since(start); d > driver.HTTPTimeout/2 {
 		t.Errorf("stopping took %v", d)
-	}
-}
-
-func TestWorse(t *testing.T) {
-	a, b := error(&Error{Class: ClassUnauthorized}), error(&Error{Class: ClassUnreachable})
-	if worse(a, b) != a || worse(b, a) != a || worse(nil, b) != b || ClassOf(errors.New("x")) != ClassUnreachable || ClassOf(nil) != "" {
-		t.Error("wrong order of classes")
 	}
 }
 
@@ -349,7 +342,7 @@ func TestTrouble(t *testing.T) {
 	long := fsm.NodeName(strings.Repeat("ü", fsm.MaxNameBytes))
 	for want, s := range map[string]PollStatus{
 		"":                                   {},
-		"polls fail: unauthorized":           {LastError: ClassUnauthorized, Alarms: []Alarm{{Kind: AlarmUnauthorized}}},
+		"polls fail: unauthorized":           {LastError: driver.ClassUnauthorized, Alarms: []Alarm{{Kind: AlarmUnauthorized}}},
 		"removal_held e@a":                   {Alarms: []Alarm{{Kind: AlarmRemovalHeld, Node: "e@a"}}},
 		"too_many_nodes; invalid_entry a?b?": {Alarms: []Alarm{{Kind: AlarmTooManyNodes}, {Kind: AlarmInvalidEntry, Node: "a\nb\xff"}}},
 	} {

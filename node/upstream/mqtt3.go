@@ -10,6 +10,8 @@ import (
 
 	mqtt "github.com/eclipse/paho.mqtt.golang"
 	"github.com/eclipse/paho.mqtt.golang/packets"
+
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
 // session3 is a session of MQTT 3.1.1.
@@ -20,15 +22,15 @@ type session3 struct {
 }
 
 // connect3 implements connector.
-func connect3(ctx context.Context, conn net.Conn, clientID string, cred credential) (mqttSession, Result, bool) {
+func connect3(ctx context.Context, conn net.Conn, clientID string, cred driver.Credential) (mqttSession, driver.Result, bool) {
 	ended, once := make(chan struct{}), new(sync.Once)
 	o := mqtt.NewClientOptions()
 	o.AddBroker("tcp://channel") // not dialed: the connection is there
 	o.SetCustomOpenConnectionFn(func(*url.URL, mqtt.ClientOptions) (net.Conn, error) { return conn, nil })
 	o.SetProtocolVersion(4)
 	o.SetClientID(clientID)
-	o.SetUsername(cred.key)
-	o.SetPassword(cred.secret)
+	o.SetUsername(cred.Key)
+	o.SetPassword(cred.Secret)
 	o.SetCleanSession(true)
 	o.SetAutoReconnect(false)
 	o.SetConnectRetry(false)
@@ -43,7 +45,7 @@ func connect3(ctx context.Context, conn net.Conn, clientID string, cred credenti
 	<-token.Done() // ends with ctx, which closes the connection
 	late := !stop() || ctx.Err() != nil
 	if token.Error() == nil && !late {
-		return s, Result{}, false
+		return s, driver.Result{}, false
 	}
 	if token.Error() == nil {
 		s.close()
@@ -57,28 +59,28 @@ func connect3(ctx context.Context, conn net.Conn, clientID string, cred credenti
 			return nil, mqttRefusal(false), false
 		}
 	}
-	return nil, rejected("channel unreachable"), false
+	return nil, driver.Reject("channel unreachable"), false
 }
 
 // publish implements mqttSession.
-func (s *session3) publish(ctx context.Context, m message) (Result, bool) {
-	token := s.client.Publish(m.topic, m.qos, false, m.payload)
+func (s *session3) publish(ctx context.Context, m driver.Message) (driver.Result, bool) {
+	token := s.client.Publish(m.Topic, m.QoS, false, m.Payload)
 	select {
 	case <-token.Done():
 	case <-ctx.Done():
-		return Result{Outcome: Unknown, Detail: "the broker did not acknowledge it in time"}, true
+		return driver.Result{Outcome: driver.Unknown, Detail: "the broker did not acknowledge it in time"}, true
 	}
 	if errors.Is(token.Error(), mqtt.ErrNotConnected) {
-		return rejected("channel unreachable"), true
+		return driver.Reject("channel unreachable"), true
 	}
 	if token.Error() != nil {
-		return Result{Outcome: Unknown, Detail: "the connection to the broker was lost"}, true
+		return driver.Result{Outcome: driver.Unknown, Detail: "the connection to the broker was lost"}, true
 	}
-	r := Result{Outcome: Accepted, Detail: "the broker acknowledged it; MQTT 3.1.1 does not tell whether anybody is subscribed"}
-	if m.qos == 0 {
+	r := driver.Result{Outcome: driver.Accepted, Detail: "the broker acknowledged it; MQTT 3.1.1 does not tell whether anybody is subscribed"}
+	if m.QoS == 0 {
 		r.Detail = "sent with QoS 0, which is not acknowledged"
 	}
-	if m.expiry > 0 {
+	if m.Expiry > 0 {
 		r.Detail += "; MQTT 3.1.1 carries no expiry"
 	}
 	return r, false

@@ -7,6 +7,8 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 	"github.com/eclipse/paho.golang/paho"
+
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
 // session5 is a session of MQTT 5.0.
@@ -19,7 +21,7 @@ type session5 struct {
 }
 
 // connect5 implements connector.
-func connect5(ctx context.Context, conn net.Conn, clientID string, cred credential) (mqttSession, Result, bool) {
+func connect5(ctx context.Context, conn net.Conn, clientID string, cred driver.Credential) (mqttSession, driver.Result, bool) {
 	ended, end := context.WithCancel(context.Background())
 	client := paho.NewClient(paho.ClientConfig{
 		Conn:               conn,
@@ -32,7 +34,7 @@ func connect5(ctx context.Context, conn net.Conn, clientID string, cred credenti
 	receive, packet := uint16(16), uint32(maxInboundPacket)
 	cp := &paho.Connect{
 		ClientID: clientID, KeepAlive: mqttKeepAlive, CleanStart: true,
-		Username: cred.key, UsernameFlag: cred.key != "", Password: []byte(cred.secret), PasswordFlag: cred.key != "",
+		Username: cred.Key, UsernameFlag: cred.Key != "", Password: []byte(cred.Secret), PasswordFlag: cred.Key != "",
 		Properties: &paho.ConnectProperties{ReceiveMaximum: &receive, MaximumPacketSize: &packet},
 	}
 	// The client writes before it looks at ctx.
@@ -45,18 +47,18 @@ func connect5(ctx context.Context, conn net.Conn, clientID string, cred credenti
 	switch {
 	case err == nil && late:
 		_ = client.Disconnect(&paho.Disconnect{})
-		return nil, rejected("channel unreachable"), false
+		return nil, driver.Reject("channel unreachable"), false
 	case err == nil:
 		s := &session5{client: client, ended: ended, end: end}
 		if ack.Properties != nil && ack.Properties.MaximumPacketSize != nil {
 			s.maxPacket = *ack.Properties.MaximumPacketSize
 		}
-		return s, Result{}, false
+		return s, driver.Result{}, false
 	case late:
-		return nil, rejected("channel unreachable"), false
+		return nil, driver.Reject("channel unreachable"), false
 	case ack == nil:
 		// Closed, or a CONNACK of 3.1.1 (§3.1.2.2 lets an old broker do either).
-		return nil, rejected("channel unreachable"), true
+		return nil, driver.Reject("channel unreachable"), true
 	}
 	switch ack.ReasonCode {
 	case packets.ConnackUnsupportedProtocolVersion:
@@ -68,18 +70,18 @@ func connect5(ctx context.Context, conn net.Conn, clientID string, cred credenti
 }
 
 // publish implements mqttSession.
-func (s *session5) publish(ctx context.Context, m message) (Result, bool) {
-	p := &paho.Publish{QoS: m.qos, Topic: m.topic, Payload: m.payload, Properties: &paho.PublishProperties{}}
-	if m.expiry > 0 {
-		p.Properties.MessageExpiry = &m.expiry
+func (s *session5) publish(ctx context.Context, m driver.Message) (driver.Result, bool) {
+	p := &paho.Publish{QoS: m.QoS, Topic: m.Topic, Payload: m.Payload, Properties: &paho.PublishProperties{}}
+	if m.Expiry > 0 {
+		p.Properties.MessageExpiry = &m.Expiry
 	}
-	if m.id != "" {
-		p.Properties.CorrelationData = []byte(m.id)
-		p.Properties.User = paho.UserProperties{{Key: "command_id", Value: m.id}}
+	if m.ID != "" {
+		p.Properties.CorrelationData = []byte(m.ID)
+		p.Properties.User = paho.UserProperties{{Key: "command_id", Value: m.ID}}
 	}
 	// 64 bytes are more than fixed header, packet identifier and the fixed parts of the properties take.
-	if s.maxPacket > 0 && len(m.topic)+len(m.payload)+2*len(m.id)+64 > int(s.maxPacket) {
-		return rejected("larger than the broker takes"), false
+	if s.maxPacket > 0 && len(m.Topic)+len(m.Payload)+2*len(m.ID)+64 > int(s.maxPacket) {
+		return driver.Reject("larger than the broker takes"), false
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -87,33 +89,33 @@ func (s *session5) publish(ctx context.Context, m message) (Result, bool) {
 	res, err := s.client.Publish(ctx, p)
 	switch {
 	case errors.Is(err, paho.ErrInvalidArguments):
-		return rejected("the broker does not take this QoS"), false
+		return driver.Reject("the broker does not take this QoS"), false
 	case err != nil && res == nil && errors.Is(err, context.DeadlineExceeded):
-		return Result{Outcome: Unknown, Detail: "the broker did not acknowledge it in time"}, true
+		return driver.Result{Outcome: driver.Unknown, Detail: "the broker did not acknowledge it in time"}, true
 	case err != nil && res == nil:
-		return Result{Outcome: Unknown, Detail: "the connection ended before the broker acknowledged it"}, true
-	case m.qos == 0:
-		return Result{Outcome: Accepted, Detail: "sent with QoS 0, which is not acknowledged"}, false
+		return driver.Result{Outcome: driver.Unknown, Detail: "the connection ended before the broker acknowledged it"}, true
+	case m.QoS == 0:
+		return driver.Result{Outcome: driver.Accepted, Detail: "sent with QoS 0, which is not acknowledged"}, false
 	}
 	return pubackOutcome(res.ReasonCode), false
 }
 
 // pubackOutcome reads the reason code of a PUBACK (MQTT 5.0 §3.4.2.1). Success does not prove a subscriber: telling is
 // optional for brokers.
-func pubackOutcome(code byte) Result {
+func pubackOutcome(code byte) driver.Result {
 	switch {
 	case code == packets.PubackNoMatchingSubscribers:
-		return Result{Outcome: NoSubscriber, Detail: "nobody is subscribed to the topic"}
+		return driver.Result{Outcome: driver.NoSubscriber, Detail: "nobody is subscribed to the topic"}
 	case code < 0x80:
-		return Result{Outcome: Accepted, Detail: "the broker acknowledged it; that does not tell whether anybody is subscribed"}
+		return driver.Result{Outcome: driver.Accepted, Detail: "the broker acknowledged it; that does not tell whether anybody is subscribed"}
 	case code == packets.PubackNotAuthorized:
-		return rejected("the channel's user may not publish to the topic")
+		return driver.Reject("the channel's user may not publish to the topic")
 	case code == packets.PubackTopicNameInvalid:
-		return rejected("the broker refuses the topic name")
+		return driver.Reject("the broker refuses the topic name")
 	case code == packets.PubackQuotaExceeded:
-		return rejected("the broker refuses it, a quota is exceeded")
+		return driver.Reject("the broker refuses it, a quota is exceeded")
 	}
-	return rejected("the broker refuses the message")
+	return driver.Reject("the broker refuses the message")
 }
 
 // lost implements mqttSession.

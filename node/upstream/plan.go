@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
 // ProbeResult is what an MQTT probe of a missing node found.
@@ -58,8 +59,8 @@ type Reason struct {
 
 // PlanInput is everything a plan is made from.
 type PlanInput struct {
-	Cluster *fsm.Cluster // as stored
-	Answer  []Member     // of a successful poll; not empty
+	Cluster *fsm.Cluster    // as stored
+	Answer  []driver.Member // of a successful poll; not empty
 	// Misses counts, for each stored node that the answer lacks, the successful polls in a row that lacked it, this one included.
 	Misses map[fsm.NodeName]uint32
 	// Probes holds the results for the nodes that the answer lacks.
@@ -123,7 +124,7 @@ func (p *planner) upsert(name fsm.NodeName, address string, state fsm.NodeState,
 func (p *planner) listed() map[fsm.NodeName]bool {
 	listed := make(map[fsm.NodeName]bool, len(p.in.Answer))
 	room, left := fsm.MaxClusterNodes-len(p.in.Cluster.Nodes), 0
-	var invalid []Member
+	var invalid []driver.Member
 	for _, m := range p.in.Answer {
 		listed[m.Name] = true
 		if m.Problem != "" {

@@ -8,6 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
 // cluster builds a stored cluster from words "name/state", such as "a/up".
@@ -23,12 +24,12 @@ func stored(driver string, nodes string) *fsm.Cluster {
 }
 
 // listed builds an answer from the same words; a state of its own, "bad", is an entry with a problem.
-func listed(nodes string) []Member {
-	var out []Member
+func listed(nodes string) []driver.Member {
+	var out []driver.Member
 	for _, n := range stored("", nodes).Nodes {
-		m := Member{Name: n.Name, Address: n.Address, State: n.State}
+		m := driver.Member{Name: n.Name, Address: n.Address, State: n.State}
 		if n.State == 0 {
-			m = Member{Name: n.Name, Problem: "a bad name"}
+			m = driver.Member{Name: n.Name, Problem: "a bad name"}
 		}
 		out = append(out, m)
 	}
@@ -166,7 +167,7 @@ func TestPlan(t *testing.T) {
 }
 
 func TestPlanChangedAddress(t *testing.T) {
-	in := PlanInput{Cluster: stored(fsm.DriverEMQX, "a/up"), Answer: []Member{{Name: "a", State: fsm.NodeUp, Address: "10.0.0.1:1883"}}}
+	in := PlanInput{Cluster: stored(fsm.DriverEMQX, "a/up"), Answer: []driver.Member{{Name: "a", State: fsm.NodeUp, Address: "10.0.0.1:1883"}}}
 	if s := script(Plan(in)); s != "+a/up@10.0.0.1:1883" {
 		t.Fatal(s)
 	}
@@ -175,19 +176,19 @@ func TestPlanChangedAddress(t *testing.T) {
 // The warning names the second node of an address, whether they are stored or listed, and not what the same plan mends.
 func TestPlanSameAddress(t *testing.T) {
 	const same = "10.0.0.1:1883"
-	at := func(name fsm.NodeName, address string) Member {
-		return Member{Name: name, State: fsm.NodeUp, Address: address}
+	at := func(name fsm.NodeName, address string) driver.Member {
+		return driver.Member{Name: name, State: fsm.NodeUp, Address: address}
 	}
 	for _, tt := range []struct {
 		name, stored string
-		answer       []Member
+		answer       []driver.Member
 		want         fsm.NodeName
 	}{
-		{"both new", "", []Member{at("a", same), at("b", same), at("c", "10.0.0.2:1883")}, "b"},
-		{"one new", "a/up", []Member{at("a", "a:1883"), at("b", "A:1883")}, "b"},
-		{"one missing", "a/up b/up", []Member{at("b", "a:1883")}, "b"},
-		{"another port", "", []Member{at("a", same), at("b", "10.0.0.1:1884")}, ""},
-		{"they change places", "a/up b/up", []Member{at("a", "b:1883"), at("b", "a:1883")}, ""},
+		{"both new", "", []driver.Member{at("a", same), at("b", same), at("c", "10.0.0.2:1883")}, "b"},
+		{"one new", "a/up", []driver.Member{at("a", "a:1883"), at("b", "A:1883")}, "b"},
+		{"one missing", "a/up b/up", []driver.Member{at("b", "a:1883")}, "b"},
+		{"another port", "", []driver.Member{at("a", same), at("b", "10.0.0.1:1884")}, ""},
+		{"they change places", "a/up b/up", []driver.Member{at("a", "b:1883"), at("b", "a:1883")}, ""},
 	} {
 		got := Plan(PlanInput{Cluster: stored(fsm.DriverEMQX, tt.stored), Answer: tt.answer}).Alarms
 		if tt.want == "" && len(got) == 0 {
@@ -221,7 +222,7 @@ func TestQuota(t *testing.T) {
 }
 
 func TestAlarmQuotesNames(t *testing.T) {
-	in := PlanInput{Cluster: stored(fsm.DriverEMQX, "a/up"), Answer: append(listed("a/up"), Member{Name: fsm.NodeName("x\n" + strings.Repeat("y", 1000)), Problem: "a bad name"})}
+	in := PlanInput{Cluster: stored(fsm.DriverEMQX, "a/up"), Answer: append(listed("a/up"), driver.Member{Name: fsm.NodeName("x\n" + strings.Repeat("y", 1000)), Problem: "a bad name"})}
 	got := Plan(in).Alarms
 	if len(got) != 1 || strings.Contains(got[0].Detail, "\n") || len(got[0].Detail) > 256 {
 		t.Fatalf("got %+v", got)

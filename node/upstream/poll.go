@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
 const (
@@ -26,7 +27,7 @@ type pollLoop struct {
 	name    fsm.ClusterName
 	version uint64
 	spec    fsm.ClusterSpec
-	driver  Driver
+	driver  driver.Driver
 	// followed is the last row of the tables that the loop was right for. Comparing the specs of very large clusters at each change takes long.
 	followed atomic.Pointer[fsm.Cluster]
 	probe    func(context.Context, []fsm.Node) map[fsm.NodeName]ProbeResult
@@ -143,7 +144,7 @@ func (l *pollLoop) poll(ctx context.Context) error {
 }
 
 // countMisses brings the counts up to date with an answer. They are kept for stored nodes alone, which bounds them.
-func (l *pollLoop) countMisses(c *fsm.Cluster, members []Member) map[fsm.NodeName]uint32 {
+func (l *pollLoop) countMisses(c *fsm.Cluster, members []driver.Member) map[fsm.NodeName]uint32 {
 	listed := make(map[fsm.NodeName]bool, len(members))
 	for _, m := range members {
 		listed[m.Name] = true
@@ -209,14 +210,14 @@ func (l *pollLoop) act(ctx context.Context, plan PlanResult) {
 // finish turns the outcome of a poll into status, metrics and, when something is new, log lines.
 func (l *pollLoop) finish(err error) {
 	metrics := l.m.o.Metrics
-	class := ClassOf(err)
+	class := driver.ClassOf(err)
 	result := "ok"
 	if err != nil {
 		result = string(class)
 	}
 	metrics.polls.WithLabelValues(string(l.name), result).Inc()
 	l.refusals++
-	if class != ClassUnauthorized {
+	if class != driver.ClassUnauthorized {
 		l.refusals = 0
 	}
 	if err != nil {
@@ -229,7 +230,7 @@ func (l *pollLoop) finish(err error) {
 		l.log.Info("discovery: polls succeed again", "members", l.status.Members)
 	}
 	l.status.LastError, l.status.tls = class, ""
-	if e := (*Error)(nil); errors.Is(err, errNoTLS) && errors.As(err, &e) {
+	if e := (*driver.Error)(nil); errors.Is(err, driver.ErrNoTLS) && errors.As(err, &e) {
 		l.status.tls = e.Detail
 	}
 	if !l.status.LastOK.IsZero() {
@@ -291,12 +292,12 @@ func (s *PollStatus) trouble() string {
 
 // failureAlarms keeps what the last good plan raised, since nothing was learned since, and adds what an operator must mend.
 func failureAlarms(standing []Alarm, err error) []Alarm {
-	byClass := map[Class]AlarmKind{ClassUnauthorized: AlarmUnauthorized, ClassNoCredential: AlarmCredential, ClassRefusedAddress: AlarmAddress}
+	byClass := map[driver.Class]AlarmKind{driver.ClassUnauthorized: AlarmUnauthorized, driver.ClassNoCredential: AlarmCredential, driver.ClassRefusedAddress: AlarmAddress}
 	out := slices.DeleteFunc(slices.Clone(standing), func(a Alarm) bool {
 		return a.Kind == AlarmUnauthorized || a.Kind == AlarmCredential || a.Kind == AlarmAddress
 	})
-	var e *Error
-	if kind, ok := byClass[ClassOf(err)]; ok && errors.As(err, &e) {
+	var e *driver.Error
+	if kind, ok := byClass[driver.ClassOf(err)]; ok && errors.As(err, &e) {
 		out = append(out, Alarm{Kind: kind, Detail: e.Detail})
 	}
 	return out

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
 // TestOutcomeIsAboutTheDevice has EMQX take a message for a topic to which others are subscribed, and the device or not.
@@ -23,20 +24,20 @@ func TestOutcomeIsAboutTheDevice(t *testing.T) {
 		presence       Presence
 		client, topics string // the broker's answers; unknown: 404
 		had            int    // status of the publish API: 200 with a subscriber, 202 without
-		want           Outcome
+		want           driver.Outcome
 	}{
-		{"subscribed", Connected, online, own, 200, Dispatched},
-		{"only others are subscribed", Connected, online, others, 200, NoSubscriber},
-		{"only others are subscribed, device without subscriptions", Connected, online, `[]`, 200, NoSubscriber},
-		{"renamed", Connected, unknown, unknown, 200, Accepted},
-		{"renamed, nobody is subscribed", Connected, unknown, unknown, 202, NoSubscriber},
-		{"old session under its own name", Connected, sleeping, unknown, 202, NoSubscriber},
-		{"away", Absent, unknown, unknown, 200, Offline},
-		{"away, nobody is subscribed", Absent, unknown, unknown, 202, Offline},
-		{"away, the broker keeps its session", Absent, sleeping, own, 200, Offline},
-		{"connected without a gateway", Absent, online, own, 200, Dispatched},
-		{"a gateway is missing", PresenceUnknown, unknown, unknown, 202, NoSubscriber},
-		{"a gateway is missing, the broker knows", PresenceUnknown, sleeping, own, 200, Offline},
+		{"subscribed", Connected, online, own, 200, driver.Dispatched},
+		{"only others are subscribed", Connected, online, others, 200, driver.NoSubscriber},
+		{"only others are subscribed, device without subscriptions", Connected, online, `[]`, 200, driver.NoSubscriber},
+		{"renamed", Connected, unknown, unknown, 200, driver.Accepted},
+		{"renamed, nobody is subscribed", Connected, unknown, unknown, 202, driver.NoSubscriber},
+		{"old session under its own name", Connected, sleeping, unknown, 202, driver.NoSubscriber},
+		{"away", Absent, unknown, unknown, 200, driver.Offline},
+		{"away, nobody is subscribed", Absent, unknown, unknown, 202, driver.Offline},
+		{"away, the broker keeps its session", Absent, sleeping, own, 200, driver.Offline},
+		{"connected without a gateway", Absent, online, own, 200, driver.Dispatched},
+		{"a gateway is missing", PresenceUnknown, unknown, unknown, 202, driver.NoSubscriber},
+		{"a gateway is missing, the broker knows", PresenceUnknown, sleeping, own, 200, driver.Offline},
 	} {
 		answer := func(w http.ResponseWriter, body string) {
 			if body == unknown {
@@ -64,7 +65,7 @@ func TestOutcomeIsAboutTheDevice(t *testing.T) {
 		if r.Outcome != tc.want || r.Detail == "" {
 			t.Errorf("%s: %+v, want %s", tc.name, r, tc.want)
 		}
-		if lost := strings.Contains(r.Detail, "lost"); lost != (tc.want == Offline && tc.had == http.StatusAccepted) {
+		if lost := strings.Contains(r.Detail, "lost"); lost != (tc.want == driver.Offline && tc.had == http.StatusAccepted) {
 			t.Errorf("%s: the detail is %q", tc.name, r.Detail)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 	"github.com/turnout-mqtt/turnout/proxy/cause"
 	"github.com/turnout-mqtt/turnout/proxy/dial"
 )
@@ -13,12 +14,12 @@ import (
 const probeParallel = 16
 
 // probeMQTT asks the node at address whether it still serves MQTT. Any CONNACK is an answer.
-func probeMQTT(ctx context.Context, g *Guard, spec *fsm.ClusterSpec, address string) ProbeResult {
+func probeMQTT(ctx context.Context, g *driver.Guard, spec *fsm.ClusterSpec, address string) ProbeResult {
 	// Any certificate will do: nothing secret is sent, and a node whose certificate has expired is not gone.
 	switch _, err := probeNode(ctx, g, wayOf(spec), unverified(spec), address); {
 	case err == nil:
 		return ProbeAnswered
-	case ClassOf(err) == ClassRefusedAddress:
+	case driver.ClassOf(err) == driver.ClassRefusedAddress:
 		return ProbeRefused
 	}
 	return ProbeSilent
@@ -38,11 +39,11 @@ func unverified(spec *fsm.ClusterSpec) *fsm.UpstreamTLS {
 
 // probeNode probes through the guard. The error is of type *Error if there was no connection or the CA cannot be read;
 // otherwise it is that of the connection, for package cause.
-func probeNode(ctx context.Context, g *Guard, w way, t *fsm.UpstreamTLS, address string) (step cause.Step, err error) {
+func probeNode(ctx context.Context, g *driver.Guard, w way, t *fsm.UpstreamTLS, address string) (step cause.Step, err error) {
 	target := dial.Target{Address: address, ProxyHeader: w.proxyHeader}
 	if w.tls {
 		if target.TLS, err = dial.TLSConfig(t, address); err != nil {
-			return cause.Connecting, referenceError(t.CA, err)
+			return cause.Connecting, driver.ReferenceError(t.CA, err)
 		}
 	}
 	_, step, err = dial.Dialer(g.DialContext).Probe(ctx, target)
@@ -50,7 +51,7 @@ func probeNode(ctx context.Context, g *Guard, w way, t *fsm.UpstreamTLS, address
 }
 
 // probeAll probes nodes of a cluster, some at a time, and returns when all have a result.
-func probeAll(ctx context.Context, g *Guard, spec *fsm.ClusterSpec, nodes []fsm.Node) map[fsm.NodeName]ProbeResult {
+func probeAll(ctx context.Context, g *driver.Guard, spec *fsm.ClusterSpec, nodes []fsm.Node) map[fsm.NodeName]ProbeResult {
 	var (
 		mu    sync.Mutex // guards out
 		out   = make(map[fsm.NodeName]ProbeResult, len(nodes))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
 // recentCommands remembers results by device and command ID, so that a repeated request is not sent twice. It holds at most
@@ -29,7 +30,7 @@ type flight struct {
 	key    recentKey
 	hash   [sha256.Size]byte
 	done   chan struct{}
-	result Result
+	result driver.Result
 	until  time.Time
 	place  *list.Element // nil while on its way
 }
@@ -60,7 +61,7 @@ func (r *recentCommands) begin(device fsm.DeviceKey, id string, payload []byte) 
 
 // finish publishes the result and remembers it. What was rejected is certainly not on its way, and may be tried again under its ID: a quota or
 // a busy broker passes.
-func (r *recentCommands) finish(f *flight, result Result) {
+func (r *recentCommands) finish(f *flight, result driver.Result) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f.result = result
@@ -68,7 +69,7 @@ func (r *recentCommands) finish(f *flight, result Result) {
 	if f.key.id == "" {
 		return
 	}
-	if result.Outcome == Rejected {
+	if result.Outcome == driver.Rejected {
 		delete(r.flights, f.key)
 		return
 	}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
 // A missing node is removed only after it was silent for long, because it would return under a new id, and its devices would have lost
@@ -34,7 +35,7 @@ func newSilences() *silences {
 }
 
 // listed takes note of an answer's roles. They are kept for stored nodes alone, which bounds them.
-func (s *silences) listed(c *fsm.Cluster, answer []Member) {
+func (s *silences) listed(c *fsm.Cluster, answer []driver.Member) {
 	next := map[fsm.NodeName]bool{}
 	for _, n := range c.Nodes {
 		if s.core[n.Name] {

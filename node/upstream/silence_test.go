@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
 // scriptedDriver gives the answer that the test sets.
@@ -16,9 +17,9 @@ type scriptedDriver struct {
 	polls  atomic.Int64
 }
 
-func (d *scriptedDriver) Members(context.Context, []fsm.Node) ([]Member, error) {
+func (d *scriptedDriver) Members(context.Context, []fsm.Node) ([]driver.Member, error) {
 	d.polls.Add(1)
-	return d.answer.Load().([]Member), nil
+	return d.answer.Load().([]driver.Member), nil
 }
 
 // absent runs the polls of a cluster of five nodes on a virtual clock, with the default spec. The node e is a core node or a replicant.
@@ -26,7 +27,7 @@ type absent struct {
 	l       *fakeLog
 	driver  scriptedDriver
 	answers atomic.Bool // whether e answers MQTT
-	all     []Member
+	all     []driver.Member
 }
 
 func newAbsent(t *testing.T, replicant bool) *absent {

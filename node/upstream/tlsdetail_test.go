@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
 // TestPrivateManagementCA asks a management API whose certificate only the reference of the cluster makes trusted, and replaces what the
@@ -34,8 +35,8 @@ func TestPrivateManagementCA(t *testing.T) {
 		}
 	}
 	good := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))
-	h := newHTTPClient(loopback(t))
-	t.Cleanup(h.close)
+	h := driver.NewHTTPClient(loopback(t))
+	t.Cleanup(h.Close)
 	ask := func(url, ref string) error {
 		spec := emqxSpec(url)
 		spec.ManagementCA = ref
@@ -62,11 +63,11 @@ func TestPrivateManagementCA(t *testing.T) {
 	c, _ := newCommander(t, newFakeLog(), newTestMetrics())
 	x := target(fsm.ChannelEMQX, "")
 	x.Cluster.Spec.ManagementURLs = []string{server.URL}
-	if r := c.Send(t.Context(), x, Command{}); r.Outcome != Rejected || !strings.Contains(r.Detail, "unknown authority") {
+	if r := c.Send(t.Context(), x, Command{}); r.Outcome != driver.Rejected || !strings.Contains(r.Detail, "unknown authority") {
 		t.Errorf("without the authority: %+v", r)
 	}
 	x.Cluster.Spec.ManagementCA = "file:" + ca
-	if r := c.Send(t.Context(), x, Command{}); r.Outcome != Dispatched {
+	if r := c.Send(t.Context(), x, Command{}); r.Outcome != driver.Dispatched {
 		t.Errorf("with the authority: %+v", r)
 	}
 }
@@ -78,8 +79,8 @@ func TestRefusedTLS(t *testing.T) {
 	server.StartTLS()
 	t.Cleanup(server.Close)
 	t.Setenv("TURNOUT_TEST_CA", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
-	h := newHTTPClient(loopback(t))
-	t.Cleanup(h.close)
+	h := driver.NewHTTPClient(loopback(t))
+	t.Cleanup(h.Close)
 	spec := emqxSpec(server.URL)
 	spec.ManagementCA = "env:TURNOUT_TEST_CA"
 	if _, err := newDriver(spec, h).Members(t.Context(), nil); err == nil || !strings.Contains(err.Error(), "the server refuses it") {

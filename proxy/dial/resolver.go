@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"strconv"
 	"strings"
@@ -216,11 +217,7 @@ func (r *Resolver) dropUnusedNames(now time.Time) {
 		return
 	}
 	r.swept = now
-	for host, n := range r.names {
-		if !n.running && now.Sub(n.used) >= nameStale {
-			delete(r.names, host)
-		}
-	}
+	maps.DeleteFunc(r.names, func(_ string, n *cachedName) bool { return !n.running && now.Sub(n.used) >= nameStale })
 }
 
 // Close cancels the lookups, whose callers get an error, and returns when the last one has ended.

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"maps"
 	"net"
 	"sync"
 	"time"
@@ -92,11 +93,7 @@ func (b *TLSCache) Reload(cluster fsm.ClusterID) error {
 func (b *TLSCache) Retain(exists func(fsm.ClusterID) bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for cluster := range b.clusters {
-		if !exists(cluster) {
-			delete(b.clusters, cluster)
-		}
-	}
+	maps.DeleteFunc(b.clusters, func(id fsm.ClusterID, _ *clusterTLS) bool { return !exists(id) })
 }
 
 // Trust is the CA reference of a cluster and the certificates last read from it. Both are empty for the system's CAs.

@@ -2,10 +2,12 @@ package health
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"sync"
-	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 )
@@ -94,30 +96,18 @@ func (p *ClusterProber) probeAll(ctx context.Context, topo *fsm.Topology) bool {
 
 // anyNodeAnswers reports whether a node of the cluster accepts devices. It stops at the first one.
 func (p *ClusterProber) anyNodeAnswers(ctx context.Context, c *fsm.Cluster) bool {
-	ctx, found := context.WithCancel(ctx)
-	defer found()
-	var answered atomic.Bool
-	var probes sync.WaitGroup
-	slots := make(chan struct{}, pulseProbes)
-	for i := range c.Nodes {
-		n := c.Nodes[i]
-		if n.Address == "" {
-			continue
-		}
-		slots <- struct{}{}
-		if answered.Load() {
-			break
-		}
-		probes.Go(func() {
-			defer func() { <-slots }()
-			if ctx.Err() == nil && p.probe(ctx, c, n) {
-				answered.Store(true)
-				found()
+	answered := errors.New("a node answered") // cancels the other probes
+	probes, ctx := errgroup.WithContext(ctx)
+	probes.SetLimit(pulseProbes)
+	for _, n := range c.Nodes {
+		probes.Go(func() error {
+			if n.Address != "" && ctx.Err() == nil && p.probe(ctx, c, n) {
+				return answered
 			}
+			return nil
 		})
 	}
-	probes.Wait()
-	return answered.Load()
+	return probes.Wait() == answered
 }
 
 func (p *ClusterProber) recordProbe(id fsm.ClusterID, answers bool, now time.Time) {

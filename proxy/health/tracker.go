@@ -5,6 +5,7 @@
 package health
 
 import (
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -269,10 +270,6 @@ func (h *Tracker) Retain(member func(fsm.NodeID) bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.forgetCauses(member)
-	for id := range h.nodes {
-		if !member(id) {
-			delete(h.nodes, id)
-		}
-	}
+	maps.DeleteFunc(h.nodes, func(id fsm.NodeID, _ *nodeState) bool { return !member(id) })
 	h.updateCounts()
 }

@@ -1,11 +1,13 @@
-package upstream
+package driver
 
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"strings"
+	"syscall"
 	"testing"
 
 	"go.yaml.in/yaml/v4"
@@ -19,7 +21,7 @@ func TestConfig(t *testing.T) {
 	if err := c.Validate(); err != nil {
 		t.Fatal(err)
 	}
-	if err := DefaultConfig().Validate(); err != nil {
+	if err := (Config{}).Validate(); err != nil {
 		t.Fatal(err)
 	}
 	for _, bad := range []string{"", "10.0.0.1", "10.0.0.0/33", "example.com", "::ffff:10.0.0.0/104"} {
@@ -142,4 +144,32 @@ func TestGuardDial(t *testing.T) {
 	if _, err := open.DialContext(context.Background(), "udp", "10.0.0.1:53"); !errors.Is(err, errRefused) {
 		t.Errorf("udp: got %v", err)
 	}
+}
+
+// loopback returns a guard that lets tests reach their own servers.
+func loopback(t *testing.T) *Guard {
+	t.Helper()
+	g, err := NewGuard(Config{Allow: []string{"127.0.0.0/8", "::1/128"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return g
+}
+
+// refusing returns an address of this test that refuses connections: its port is bound, but nobody listens.
+func refusing(t *testing.T) string {
+	t.Helper()
+	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = syscall.Close(fd) })
+	if err := syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}); err != nil {
+		t.Fatal(err)
+	}
+	bound, err := syscall.Getsockname(fd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return fmt.Sprintf("127.0.0.1:%d", bound.(*syscall.SockaddrInet4).Port)
 }

@@ -1,4 +1,4 @@
-package upstream
+package driver
 
 import (
 	"strings"
@@ -52,7 +52,7 @@ func TestNodeAddress(t *testing.T) {
 		{"emqx@\xff", "m", ""},
 	}
 	for _, tt := range tests {
-		address, problem := nodeAddress(spec, tt.host, fsm.NodeName(tt.name))
+		address, problem := NodeAddress(spec, tt.host, fsm.NodeName(tt.name))
 		if address != tt.address || (problem == "") != (tt.address != "") {
 			t.Errorf("%q from %s: got %q (%s), want %q", tt.name, tt.host, address, problem, tt.address)
 		}

@@ -1,6 +1,7 @@
-package upstream
+package driver
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -8,13 +9,14 @@ import (
 	"net/http"
 )
 
-// errNoTLS is behind every error about TLS: certificates, authorities, handshakes.
-var errNoTLS = errors.New("no TLS connection")
+// ErrNoTLS is behind every error about TLS: certificates, authorities, handshakes.
+var ErrNoTLS = errors.New("no TLS connection")
 
-// plainPort ends the error of a server that answers without TLS.
-const plainPort = "the server does not use TLS on this port"
+// PlainPort ends the error of a server that answers without TLS.
+const PlainPort = "the server does not use TLS on this port"
 
-// tlsDetail says in words of ours why TLS with a server failed, "" if something else did. The library's own text names hosts.
+// tlsDetail says in words of ours why TLS with a server failed, "" if something else did. The library's own text names
+// hosts.
 func tlsDetail(err error) string {
 	var (
 		authority x509.UnknownAuthorityError
@@ -35,11 +37,16 @@ func tlsDetail(err error) string {
 	case errors.As(err, &invalid), errors.As(err, &verify):
 		why = "the server's certificate is not valid"
 	case errors.As(err, &record), errors.Is(err, http.ErrSchemeMismatch):
-		why = plainPort
+		why = PlainPort
 	case errors.As(err, &remote) && remote.Op == "remote error": // a TLS alert
 		why = "the server refuses it"
 	default:
 		return ""
 	}
-	return errNoTLS.Error() + ": " + why
+	return ErrNoTLS.Error() + ": " + why
+}
+
+// HandshakeError returns the error for a failed TLS handshake.
+func HandshakeError(err error) error {
+	return &Error{Class: ClassUnreachable, Detail: cmp.Or(tlsDetail(err), ErrNoTLS.Error()), cause: ErrNoTLS}
 }

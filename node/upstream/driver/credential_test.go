@@ -1,4 +1,4 @@
-package upstream
+package driver
 
 import (
 	"fmt"
@@ -48,9 +48,9 @@ func TestReadCredential(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			c, err := readCredential(tt.ref)
-			if (err != nil) != tt.bad || c.key != tt.key || c.secret != tt.secret {
-				t.Fatalf("got %q %q %v", c.key, c.secret, err)
+			c, err := ReadCredential(tt.ref)
+			if (err != nil) != tt.bad || c.Key != tt.key || c.Secret != tt.secret {
+				t.Fatalf("got %q %q %v", c.Key, c.Secret, err)
 			}
 			if !tt.bad {
 				return
@@ -63,7 +63,7 @@ func TestReadCredential(t *testing.T) {
 			}
 		})
 	}
-	if s := fmt.Sprintf("%v %+v %#v %s", credential{"k", "s3cret"}, credential{"k", "s3cret"}, credential{"k", "s3cret"}, credential{"k", "s3cret"}); strings.Contains(s, "s3cret") {
+	if s := fmt.Sprintf("%v %+v %#v %s", Credential{"k", "s3cret"}, Credential{"k", "s3cret"}, Credential{"k", "s3cret"}, Credential{"k", "s3cret"}); strings.Contains(s, "s3cret") {
 		t.Errorf("formatted credential tells the secret: %s", s)
 	}
 }
@@ -75,7 +75,7 @@ func TestCredentialRotation(t *testing.T) {
 		if err := os.WriteFile(path, []byte("k:"+secret), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if c, err := readCredential("file:" + path); err != nil || c.secret != secret {
+		if c, err := ReadCredential("file:" + path); err != nil || c.Secret != secret {
 			t.Errorf("got %v, want the secret of this turn", err)
 		}
 	}

@@ -1,4 +1,4 @@
-package upstream
+package driver
 
 import (
 	"net"
@@ -10,13 +10,13 @@ import (
 	"github.com/turnout-mqtt/turnout/fsm"
 )
 
-// nodeAddress finds where devices reach a node. The operator's address table comes first. Otherwise the part of the Erlang
-// node name behind its only '@' is the host, and the port is the spec's. The default names of a single node, with 127.0.0.1, ::1
-// or localhost, mean the host of the management URL that gave the answer: it is the broker's loopback, not the gateway's. Other
-// loopback addresses stay, because somebody chose them to tell the nodes of one host apart. A name that cannot be read this way has
-// a problem instead of an address.
-func nodeAddress(spec fsm.ClusterSpec, managementHost string, name fsm.NodeName) (address, problem string) {
-	if !printable(string(name)) {
+// NodeAddress finds where devices reach a node. The operator's address table comes first. Otherwise the part of the
+// Erlang node name behind its only '@' is the host, and the port is the spec's. The default names of a single node,
+// with 127.0.0.1, ::1 or localhost, mean the host of the management URL that gave the answer: it is the broker's
+// loopback, not the gateway's. Other loopback addresses stay, because somebody chose them to tell the nodes of one host
+// apart. A name that cannot be read this way has a problem instead of an address.
+func NodeAddress(spec fsm.ClusterSpec, managementHost string, name fsm.NodeName) (address, problem string) {
+	if !IsPrintable(string(name)) {
 		return "", "a node name that is too long or not printable text"
 	}
 	if a, ok := spec.Addresses[name]; ok {
@@ -31,19 +31,19 @@ func nodeAddress(spec fsm.ClusterSpec, managementHost string, name fsm.NodeName)
 	switch {
 	case err == nil && ip.Zone() != "":
 		return "", "a node name with an address that is only valid on one link"
-	case err == nil && never(ip.Unmap()):
+	case err == nil && neverAllowed(ip.Unmap()):
 		return "", "a node name with an address that no device can reach"
 	case err == nil && (ip.Unmap() == netip.AddrFrom4([4]byte{127, 0, 0, 1}) || ip == netip.IPv6Loopback()), strings.EqualFold(host, "localhost"):
 		host = managementHost
-	case err != nil && !hostName(host):
+	case err != nil && !isHostName(host):
 		return "", "a node name whose host part is not a host"
 	}
 	return net.JoinHostPort(host, strconv.Itoa(int(spec.Port))), ""
 }
 
-// hostName reports whether s can be a host name: 1–253 bytes of labels of letters, digits, '-' and '_'. Underscores are not
-// allowed by RFC 1123 and common in container networks.
-func hostName(s string) bool {
+// isHostName reports whether s can be a host name: 1–253 bytes of labels of letters, digits, '-' and '_'. Underscores
+// are not allowed by RFC 1123 and common in container networks.
+func isHostName(s string) bool {
 	if len(s) > 253 {
 		return false
 	}
@@ -55,8 +55,8 @@ func hostName(s string) bool {
 	return true
 }
 
-// printable reports whether s may stand in the tables as a node name.
-func printable(s string) bool {
+// IsPrintable reports whether s may stand in the tables as a node name.
+func IsPrintable(s string) bool {
 	return len(s) > 0 && len(s) <= fsm.MaxNameBytes && utf8.ValidString(s) &&
 		strings.IndexFunc(s, func(r rune) bool { return r < 0x20 || r == 0x7f }) < 0
 }

@@ -1,4 +1,4 @@
-package upstream
+package driver
 
 import (
 	"context"
@@ -22,18 +22,16 @@ type Config struct {
 	Allow []string `yaml:"allow"`
 }
 
-// DefaultConfig returns the configuration of a file that says nothing.
-func DefaultConfig() Config { return Config{} }
-
 // Validate checks the configuration; messages name the field.
 func (c Config) Validate() error {
-	_, err := c.prefixes()
+	_, err := NewGuard(c)
 	return err
 }
 
 const maxAllow = 256
 
-func (c Config) prefixes() ([]netip.Prefix, error) {
+// NewGuard returns a guard for the configuration. An error names the field.
+func NewGuard(c Config) (*Guard, error) {
 	if len(c.Allow) > maxAllow {
 		return nil, fmt.Errorf("upstream.allow: at most %d networks", maxAllow)
 	}
@@ -45,12 +43,12 @@ func (c Config) prefixes() ([]netip.Prefix, error) {
 		}
 		out = append(out, p.Masked())
 	}
-	return out, nil
+	return &Guard{allow: out, lookup: net.DefaultResolver.LookupNetIP}, nil
 }
 
-// dialTimeout bounds name resolution and connecting together. It ends just before httpTimeout, whose error would not
+// dialTimeout bounds name resolution and connecting together. It ends just before HTTPTimeout, whose error would not
 // name the addresses.
-const dialTimeout = httpTimeout - 200*time.Millisecond
+const dialTimeout = HTTPTimeout - 200*time.Millisecond
 
 // errRefused says that an address is not allowed. It carries no address, so that it can go anywhere.
 var errRefused = errors.New("address refused")
@@ -70,25 +68,16 @@ type Guard struct {
 	lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
 }
 
-// NewGuard returns a guard for the configuration, or the error of Validate.
-func NewGuard(c Config) (*Guard, error) {
-	allow, err := c.prefixes()
-	if err != nil {
-		return nil, err
-	}
-	return &Guard{allow: allow, lookup: net.DefaultResolver.LookupNetIP}, nil
-}
-
 // Allowed reports whether a connection to the address may be made.
 func (g *Guard) Allowed(a netip.Addr) bool {
 	if !a.IsValid() {
 		return false
 	}
 	a = a.WithZone("").Unmap()
-	if inner, ok := embedded(a); ok && (never(inner) || inner.IsLoopback()) {
+	if inner, ok := embeddedIPv4(a); ok && (neverAllowed(inner) || inner.IsLoopback()) {
 		return false
 	}
-	if never(a) {
+	if neverAllowed(a) {
 		return false
 	}
 	for _, p := range g.allow {
@@ -99,8 +88,8 @@ func (g *Guard) Allowed(a netip.Addr) bool {
 	return len(g.allow) == 0 && !a.IsLoopback()
 }
 
-// never reports the addresses that no list can allow.
-func never(a netip.Addr) bool {
+// neverAllowed reports the addresses that no list can allow.
+func neverAllowed(a netip.Addr) bool {
 	if a.Is4() {
 		b := a.As4()
 		return b[0] == 0 || b == [4]byte{255, 255, 255, 255} || b == [4]byte{100, 100, 100, 200} ||
@@ -110,8 +99,8 @@ func never(a netip.Addr) bool {
 		a == netip.AddrFrom16([16]byte{0: 0xfd, 2: 0x0e, 3: 0xc2, 14: 0x02, 15: 0x54})
 }
 
-// embedded returns the IPv4 address that a translating router would reach for this IPv6 address.
-func embedded(a netip.Addr) (netip.Addr, bool) {
+// embeddedIPv4 returns the IPv4 address that a translating router would reach for this IPv6 address.
+func embeddedIPv4(a netip.Addr) (netip.Addr, bool) {
 	if !a.Is6() {
 		return netip.Addr{}, false
 	}

@@ -1,9 +1,12 @@
-package upstream
+package driver
 
-import "errors"
+import (
+	"errors"
+	"slices"
+)
 
-// Class says in one word why a broker cluster's management side could not be used. The set is closed: it labels metrics and
-// goes to API users.
+// Class says in one word why a broker cluster's management side could not be used. The set is closed: it labels metrics
+// and goes to API users.
 type Class string
 
 // The classes, in the order in which they hide each other when several URLs of one cluster fail differently.
@@ -16,11 +19,7 @@ const (
 	ClassUnreachable    Class = "unreachable"     // no connection, or no whole answer in time
 )
 
-func classes() []Class {
-	return []Class{ClassUnauthorized, ClassNoCredential, ClassRefusedAddress, ClassBadAnswer, ClassServerError, ClassUnreachable}
-}
-
-// Error is a failure towards a broker cluster. Its text is made of words of this package alone.
+// Error is a failure towards a broker cluster. Its text is made of Turnout's own words.
 type Error struct {
 	Class  Class
 	Detail string
@@ -45,19 +44,16 @@ func ClassOf(err error) Class {
 	return ClassUnreachable
 }
 
-// worse returns the error that tells an operator more.
-func worse(a, b error) error {
-	if a == nil {
-		return b
+// worseError returns the error that tells an operator more.
+func worseError(a, b error) error {
+	order := []Class{
+		ClassUnauthorized, ClassNoCredential, ClassRefusedAddress, ClassBadAnswer, ClassServerError, ClassUnreachable, "",
 	}
-	ca, cb := ClassOf(a), ClassOf(b)
-	for _, c := range classes() {
-		switch c {
-		case ca:
-			return a
-		case cb:
-			return b
-		}
+	if slices.Index(order, ClassOf(b)) < slices.Index(order, ClassOf(a)) {
+		return b
 	}
 	return a
 }
+
+// BadAnswer returns an error of class ClassBadAnswer.
+func BadAnswer(detail string) error { return &Error{Class: ClassBadAnswer, Detail: detail} }

@@ -1,0 +1,55 @@
+package upstream
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
+	"github.com/turnout-mqtt/turnout/node/upstream/emqx"
+)
+
+// driverTable has the drivers by the name that a spec gives as its driver, or as the kind of its channel.
+type driverTable map[string]driver.Factory
+
+func builtinDrivers() driverTable {
+	return driverTable{
+		fsm.DriverStatic: func(spec fsm.ClusterSpec, _ *driver.HTTPClient) driver.Driver { return staticDriver{spec} },
+		fsm.DriverEMQX:   emqx.New,
+	}
+}
+
+// newDriver returns the driver that the spec names.
+func (t driverTable) newDriver(spec fsm.ClusterSpec, h *driver.HTTPClient) driver.Driver {
+	if factory := t[spec.Driver]; factory != nil {
+		return factory(spec, h)
+	}
+	return unknownDriver{}
+}
+
+// unknownDriver can do nothing, and fails every poll.
+type unknownDriver struct{}
+
+func (unknownDriver) Members(context.Context, []fsm.Node) ([]driver.Member, error) {
+	return nil, driver.BadAnswer("this gateway does not know the cluster's driver")
+}
+
+// staticDriver takes the operator's address table for the member list. It does not look at the nodes: whether one answers
+// is found out by the gateways that dial it.
+type staticDriver struct {
+	spec fsm.ClusterSpec
+}
+
+// Members implements Driver.
+func (d staticDriver) Members(context.Context, []fsm.Node) ([]driver.Member, error) {
+	if len(d.spec.Addresses) == 0 {
+		return nil, driver.BadAnswer("the address table is empty")
+	}
+	out := make([]driver.Member, 0, len(d.spec.Addresses))
+	for name, address := range d.spec.Addresses {
+		out = append(out, driver.Member{Name: name, State: fsm.NodeUp, Address: address})
+	}
+	slices.SortFunc(out, func(a, b driver.Member) int { return cmp.Compare(a.Name, b.Name) })
+	return out, nil
+}
