@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"net/http"
@@ -213,6 +214,16 @@ func deviceJSON(topo *fsm.Topology, d fsm.Device) client.Device {
 	}
 	if d.Enforce != fsm.CloseNextConnect {
 		out.Enforce = &client.CloseOrder{Mode: d.Enforce.String(), PerSecond: d.Pace.PerSecond()}
+	}
+	for _, h := range d.Others.All() {
+		if c := topo.ClusterByID(h.Cluster); c != nil {
+			home := client.TenantHome{Cluster: string(c.Name), Binding: NodeRef(c, h.Node)}
+			if r := topo.RuleOf(h.Tenant); r != nil {
+				home.Rule = string(r.Name)
+			}
+			out.Shared = cmp.Or(out.Shared, &client.SharedKey{})
+			out.Shared.Others = append(out.Shared.Others, home)
+		}
 	}
 	return out
 }

@@ -19,7 +19,7 @@ const (
 	queueBytes   = 8 << 20   // encoded size of the waiting records
 	batchRecords = 1024      // records in one command
 	batchBytes   = 128 << 10 // encoded size of one command: a quarter of the largest log entry, so that heartbeats are not delayed
-	recordBytes  = 16        // largest encoded size of a record without its key
+	recordBytes  = 30        // largest encoded size of a record without its key
 
 	batchWait    = 20 * time.Millisecond // for more records
 	batchTries   = 6                     // for a batch whose outcome is unknown
@@ -36,9 +36,23 @@ const (
 	recordUnknown = "unknown" // given up: it may have been written or not
 )
 
+// record is a binding that waits to be written. A confirmation has only the key.
+type record struct {
+	fsm.Binding
+	tenant fsm.Tenant
+}
+
+// recordID keeps the records of two tenants with one key apart in the queue.
+type recordID struct {
+	key  fsm.DeviceKey
+	rule uint32
+}
+
+func (r *record) id() recordID { return recordID{r.Key, r.tenant.RuleHash()} }
+
 // batch is the content of one command.
 type batch struct {
-	records []fsm.Binding
+	records []record
 	bytes   int       // upper bound of the encoded size
 	since   time.Time // when its first record came
 }
@@ -46,10 +60,10 @@ type batch struct {
 // batchQueue holds at most one record for each device, in batches, the oldest first.
 type batchQueue struct {
 	mu      sync.Mutex
-	batches []*batch                        // oldest first; the last one may not be complete
-	index   map[fsm.DeviceKey]queuePosition // of every record in batches
-	bytes   int                             // sum over batches
-	taken   map[*batch]struct{}             // being written
+	batches []*batch                   // oldest first; the last one may not be complete
+	index   map[recordID]queuePosition // of every record in batches
+	bytes   int                        // sum over batches
+	taken   map[*batch]struct{}        // being written
 }
 
 // queuePosition is where a record is.
@@ -60,11 +74,11 @@ type queuePosition struct {
 
 // add adds a record. It replaces an earlier record of the same device. ok is false when the queue is full. ripe is true when a batch has begun or is
 // complete, so that a worker should look at the queue.
-func (q *batchQueue) add(r fsm.Binding) (ok, ripe bool) {
+func (q *batchQueue) add(r record) (ok, ripe bool) {
 	size := len(r.Key) + recordBytes
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if at, queued := q.index[r.Key]; queued {
+	if at, queued := q.index[r.id()]; queued {
 		at.batch.records[at.number] = r
 		return true, false
 	}
@@ -80,7 +94,7 @@ func (q *batchQueue) add(r fsm.Binding) (ok, ripe bool) {
 		q.batches = append(q.batches, last)
 		ripe = true
 	}
-	q.index[r.Key] = queuePosition{last, len(last.records)}
+	q.index[r.id()] = queuePosition{last, len(last.records)}
 	last.records = append(last.records, r)
 	last.bytes += size
 	q.bytes += size
@@ -101,7 +115,7 @@ func (q *batchQueue) take(now time.Time, wait time.Duration) (b *batch, left tim
 	}
 	q.batches[0], q.batches = nil, q.batches[1:]
 	for i := range b.records {
-		delete(q.index, b.records[i].Key)
+		delete(q.index, b.records[i].id())
 	}
 	q.bytes -= b.bytes
 	q.taken[b] = struct{}{}
@@ -122,8 +136,8 @@ func (q *batchQueue) putBack(b *batch) {
 	delete(q.taken, b)
 	back := &batch{since: b.since}
 	for _, r := range b.records {
-		if _, younger := q.index[r.Key]; !younger {
-			q.index[r.Key] = queuePosition{back, len(back.records)}
+		if _, younger := q.index[r.id()]; !younger {
+			q.index[r.id()] = queuePosition{back, len(back.records)}
 			back.records = append(back.records, r)
 			back.bytes += len(r.Key) + recordBytes
 		}
@@ -161,11 +175,11 @@ type batchWriter struct {
 	proposer Proposer
 	log      *slog.Logger
 	results  *prometheus.CounterVec // result
-	command  func([]fsm.Binding) fsm.Command
+	command  func([]record) fsm.Command
 	count    func(records int, res fsm.Result)
-	settled  func(records []fsm.Binding, written bool) // told when a batch was written or given up; nil: nobody
-	workers  int                                       // batches that are written at the same time
-	pause    time.Duration                             // before the second try; doubles after each
+	settled  func(records []record, written bool) // told when a batch was written or given up; nil: nobody
+	workers  int                                  // batches that are written at the same time
+	pause    time.Duration                        // before the second try; doubles after each
 
 	more  chan struct{} // capacity 1; wakes a worker
 	queue batchQueue
@@ -174,12 +188,12 @@ type batchWriter struct {
 func newBatchWriter(what string, p Proposer, log *slog.Logger, results *prometheus.CounterVec, flights int) batchWriter {
 	return batchWriter{
 		what: what, proposer: p, log: log, results: results, workers: flights, pause: batchPause, more: make(chan struct{}, 1),
-		queue: batchQueue{index: map[fsm.DeviceKey]queuePosition{}, taken: map[*batch]struct{}{}},
+		queue: batchQueue{index: map[recordID]queuePosition{}, taken: map[*batch]struct{}{}},
 	}
 }
 
 // add queues a record. It never blocks. It returns false when the queue is full.
-func (w *batchWriter) add(r fsm.Binding) bool {
+func (w *batchWriter) add(r record) bool {
 	ok, ripe := w.queue.add(r)
 	if !ok {
 		w.results.WithLabelValues(recordFull).Inc()

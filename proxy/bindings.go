@@ -60,7 +60,7 @@ const spreadWait = 500 * time.Millisecond
 func newBindingWriter(p Proposer, log *slog.Logger, results *prometheus.CounterVec) *bindingWriter {
 	w := &bindingWriter{batchWriter: newBatchWriter("bindings", p, log, results, bindingWorkers), awaited: map[fsm.DeviceKey]func(){}}
 	w.settled = w.tell
-	w.command = func(b []fsm.Binding) fsm.Command { return &fsm.Bind{Bindings: b} }
+	w.command = func(b []record) fsm.Command { return newBind(b, false) }
 	w.count = func(_ int, res fsm.Result) {
 		o := res.Bind
 		for label, n := range map[string]int{
@@ -77,8 +77,29 @@ func newBindingWriter(p Proposer, log *slog.Logger, results *prometheus.CounterV
 // commands of their own.
 func newRuleBindingWriter(p Proposer, log *slog.Logger, results *prometheus.CounterVec) *bindingWriter {
 	w := newBindingWriter(p, log, results)
-	w.command = func(b []fsm.Binding) fsm.Command { return &fsm.Bind{Bindings: b, ByRule: true} }
+	w.command = func(b []record) fsm.Command { return newBind(b, true) }
 	return w
+}
+
+// newRecord returns the binding of a device that a node accepted. It has the tenant once all gateways can store that.
+func (g *Gateway) newRecord(key fsm.DeviceKey, tenant fsm.Tenant, at Place) record {
+	if g.tables.Topology().Features < fsm.FeaturesFourth {
+		tenant = fsm.Tenant{}
+	}
+	return record{fsm.Binding{Key: key, Cluster: at.Cluster, Node: at.Node}, tenant}
+}
+
+func newBind(records []record, byRule bool) *fsm.Bind {
+	c := &fsm.Bind{Bindings: make([]fsm.Binding, len(records)), ByRule: byRule}
+	const size = len(fsm.Tenant{})
+	tenants := make([]byte, size*len(records))
+	for i, r := range records {
+		c.Bindings[i] = r.Binding
+		if copy(tenants[i*size:], r.tenant[:]); r.tenant.Known() {
+			c.Tenants = tenants
+		}
+	}
+	return c
 }
 
 // writerOf returns who writes the binding that follows from a decision.
@@ -95,23 +116,18 @@ func (w *bindingWriter) run(ctx context.Context) {
 	w.spreading.Wait()
 }
 
-// enqueue records that a node accepted a device. It never blocks.
-func (w *bindingWriter) enqueue(key fsm.DeviceKey, at Place) {
-	w.add(fsm.Binding{Key: key, Cluster: at.Cluster, Node: at.Node})
-}
-
-// enqueueAwaited is enqueue, and calls done once the gateways that can be reached know the binding, or when it was given up. It never blocks.
-func (w *bindingWriter) enqueueAwaited(key fsm.DeviceKey, at Place, done func()) {
+// enqueueAwaited queues a binding, and calls done once the gateways that can be reached know the binding, or when it was given up. It never blocks.
+func (w *bindingWriter) enqueueAwaited(r record, done func()) {
 	w.mu.Lock()
-	w.awaited[key] = done
+	w.awaited[r.Key] = done
 	w.mu.Unlock()
-	if !w.add(fsm.Binding{Key: key, Cluster: at.Cluster, Node: at.Node}) {
-		w.tell([]fsm.Binding{{Key: key}}, false)
+	if !w.add(r) {
+		w.tell([]record{r}, false)
 	}
 }
 
 // tell calls the functions that wait for these bindings.
-func (w *bindingWriter) tell(bindings []fsm.Binding, written bool) {
+func (w *bindingWriter) tell(bindings []record, written bool) {
 	var waiting []func()
 	w.mu.Lock()
 	for i := 0; i < len(bindings) && len(w.awaited) > 0; i++ {

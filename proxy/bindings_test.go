@@ -235,3 +235,8 @@ func TestBatchInHandIsFlushedAtTheEnd(t *testing.T) {
 		t.Error("lost at shutdown")
 	}
 }
+
+// enqueue queues a binding without a tenant.
+func (w *bindingWriter) enqueue(key fsm.DeviceKey, at Place) {
+	w.add(record{Binding: fsm.Binding{Key: key, Cluster: at.Cluster, Node: at.Node}})
+}

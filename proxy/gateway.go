@@ -160,7 +160,7 @@ func New(cfg Config, o Options) (*Gateway, error) {
 	g.pulses = health.NewClusterProber(o.Tables, g.brokers.AcceptsDevices)
 	g.evictions = evict.New(evict.Options{
 		Tables: o.Tables, Sessions: g.sessions, Nodes: g.steady, View: g.views.get,
-		Bind: func(s *session.Session) { g.bindings.enqueue(s.Key, s.Place) },
+		Bind: func(s *session.Session) { g.bindings.add(g.newRecord(s.Key, s.Tenant, s.Place)) },
 	})
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.writing, g.stopWriting = context.WithCancel(context.Background())

@@ -69,6 +69,7 @@ type pendingConn struct {
 	clientID  string // at most maxShownID bytes
 	username  string // the same; empty without a connection log
 	key       fsm.DeviceKey
+	tenant    fsm.Tenant
 	admitted  bool   // Admission.Leave is due
 	index     uint64 // Raft index that the tables had reached when the record was read
 	decision  route.Decision

@@ -37,13 +37,10 @@ func (p *pendingConn) adoptAssignedID() (waits bool) {
 		return false
 	}
 	key, req, _ := v.Identity.Request(p.ls.keyBytes[:0], &c, certificateOf(p.tls), v.Topology.Settings.Secret, rand.Uint64())
-	if v.HasRules() {
-		p.ls.facts.Describe(&c, key, certificateOf(p.tls), p.origin())
-		req.Facts = &p.ls.facts
-	}
 	if !req.Keyed || string(key) == string(p.key) {
 		return false // a key without the client identifier leads the device back
 	}
+	p.readRecord(v, &req, &c, key)
 	p.key, p.assigned = fsm.DeviceKey(key), true
 	expiry := c.SessionExpiry
 	if ack.HasSessionExpiry {
@@ -56,7 +53,7 @@ func (p *pendingConn) adoptAssignedID() (waits bool) {
 	p.stage = stageRecord
 	p.arm(recordWait)
 	post := p.poster()
-	p.g.writerOf(&p.decision).enqueueAwaited(p.key, Place{Cluster: p.decision.Cluster.ID, Node: u.node.ID}, func() {
+	p.g.writerOf(&p.decision).enqueueAwaited(p.g.newRecord(p.key, p.tenant, Place{Cluster: p.decision.Cluster.ID, Node: u.node.ID}), func() {
 		post(func() {
 			if p.stage == stageRecord {
 				p.handOver()
@@ -72,7 +69,6 @@ func (p *pendingConn) needsRecord(v *route.View, req *route.Request) bool {
 	if !p.decision.Cluster.Spec.NotSticky {
 		return true
 	}
-	req.Device, req.Found = p.g.tables.Device(p.key)
 	if v.LeftToChoice(req) || !v.Decides(req, p.g.health) {
 		return true // where it would go next time is not known yet
 	}

@@ -23,11 +23,14 @@ func (p *pendingConn) handOver() {
 	} else if p.decision.Confirm {
 		g.seen.enqueue(p.key)
 	}
+	if p.decision.Claims(u.node) {
+		g.bindings.add(g.newRecord(p.key, p.tenant, place))
+	}
 	g.metrics.duration.Observe(p.ls.loop.Now().Sub(p.accepted).Seconds())
 	info := session.Info{
-		Key: p.key, ClientID: p.clientID, Place: place, Away: p.awayFrom(u.node), Remote: p.deviceAddr(),
-		Since: p.accepted, Begun: p.begun, Index: p.index, Listener: p.listener.number, Version: p.version,
-		MaxPacket: p.maxPacket, Clean: p.clean, DelayedWill: p.delayed,
+		Key: p.key, ClientID: p.clientID, Tenant: p.tenant, Place: place, Away: p.awayFrom(u.node),
+		Remote: p.deviceAddr(), Since: p.accepted, Begun: p.begun, Index: p.index, Listener: p.listener.number,
+		Version: p.version, MaxPacket: p.maxPacket, Clean: p.clean, DelayedWill: p.delayed,
 	}
 	if p.decision.Instead != nil {
 		info.StandbyOf = p.decision.Instead.ID
@@ -51,7 +54,7 @@ func (p *pendingConn) handOver() {
 // recordBinding queues the binding of a device that its home node accepted, if the limits on new devices allow it.
 func (p *pendingConn) recordBinding(at Place) {
 	if p.mayRecord() {
-		p.g.writerOf(&p.decision).enqueue(p.key, at)
+		p.g.writerOf(&p.decision).add(p.g.newRecord(p.key, p.tenant, at))
 	}
 }
 

@@ -1,6 +1,10 @@
 package proxy
 
-import "time"
+import (
+	"time"
+
+	"github.com/turnout-mqtt/turnout/proxy/session"
+)
 
 // olderWait is how long a CONNECT waits for the end of the device's last session.
 const olderWait = time.Second
@@ -9,7 +13,9 @@ const olderWait = time.Second
 // disconnect and connect again at once. Its node reads the two connections in any order, and could see the new session before the last messages of the old
 // one. The node closes the old connection when it has read everything. A device that has not left the old session does not wait: the broker ends that one.
 func (p *pendingConn) connectInOrder() {
-	old := p.g.sessions.Newest(p.key, p.clientID, nil)
+	old := p.g.sessions.Newest(p.key, p.clientID, func(s *session.Session) bool {
+		return !p.g.tables.Topology().Separates(s.Tenant, p.tenant)
+	})
 	if old == nil {
 		p.connectToNode()
 		return

@@ -35,11 +35,7 @@ func (p *pendingConn) route(c *mqtt.Connect) bool {
 		}
 		p.index = g.tables.Index()
 		key, req, _ = v.Identity.Request(p.ls.keyBytes[:0], c, certificateOf(p.tls), v.Topology.Settings.Secret, random) // without a key the device is still routed
-		req.Device, req.Found = g.tables.Lookup(key)
-		if v.HasRules() {
-			p.ls.facts.Describe(c, key, certificateOf(p.tls), p.origin())
-			req.Facts = &p.ls.facts
-		}
+		p.readRecord(v, &req, c, key)
 		if g.tables.Topology() == v.Topology {
 			break
 		}
@@ -75,6 +71,14 @@ func (p *pendingConn) route(c *mqtt.Connect) bool {
 		g.loads.placed(&req, p.decision.Cluster.ID)
 	}
 	return true
+}
+
+// readRecord completes a request with the facts of the connection and with the record of its tenant.
+func (p *pendingConn) readRecord(v *route.View, req *route.Request, c *mqtt.Connect, key []byte) {
+	req.Device, req.Found = p.g.tables.Lookup(key)
+	p.ls.facts.Describe(c, key, certificateOf(p.tls), p.origin())
+	req.Facts = &p.ls.facts
+	p.tenant = v.FindTenant(req)
 }
 
 // origin returns what routing rules can match of the connection.

@@ -43,7 +43,7 @@ type seenWriter struct {
 
 func newSeenWriter(t *fsm.Tables, sessions *session.Table, p Proposer, log *slog.Logger, results *prometheus.CounterVec) *seenWriter {
 	w := &seenWriter{newBatchWriter("confirmations of bindings", p, log, results, seenWorkers), t, sessions, seenWindow}
-	w.command = func(b []fsm.Binding) fsm.Command {
+	w.command = func(b []record) fsm.Command {
 		keys := make([]fsm.DeviceKey, len(b))
 		for i := range b {
 			keys[i] = b[i].Key
@@ -58,7 +58,7 @@ func newSeenWriter(t *fsm.Tables, sessions *session.Table, p Proposer, log *slog
 }
 
 // enqueue confirms the binding of a device. It never blocks.
-func (w *seenWriter) enqueue(key fsm.DeviceKey) { w.add(fsm.Binding{Key: key}) }
+func (w *seenWriter) enqueue(key fsm.DeviceKey) { w.add(record{Binding: fsm.Binding{Key: key}}) }
 
 // follow confirms the live sessions each time that a day begins, until ctx ends.
 func (w *seenWriter) follow(ctx context.Context) {
@@ -86,7 +86,9 @@ func (w *seenWriter) walk(ctx context.Context, day fsm.Day) {
 			return
 		}
 		wait, count = pause, count+1
-		if d, ok := w.tables.Device(s.Key); ok && route.NeedsConfirmation(w.tables.Topology(), &d) {
+		d, _ := w.tables.Device(s.Key)
+		topo := w.tables.Topology()
+		if topo.Narrow(&d, s.Tenant); route.NeedsConfirmation(topo, &d) {
 			w.enqueue(s.Key)
 		}
 	}

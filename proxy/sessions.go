@@ -34,6 +34,7 @@ type SessionInfo struct {
 	// FromDevice and ToDevice are bytes so far.
 	FromDevice, ToDevice uint64
 	Begun                Moment // orders the sessions of a device
+	Tenant               fsm.Tenant
 }
 
 // Sessions returns the number of sessions.
@@ -50,6 +51,7 @@ func (g *Gateway) ListSessions(f SessionFilter, after uint64, limit int) (page [
 		page[i] = SessionInfo{
 			ID: s.ID, Key: s.Key, ClientID: s.ClientID(), Cluster: s.Place.Cluster, Node: s.Place.Node, Begun: s.Begun,
 			Listener: g.cfg.Listeners[s.Listener].Name, Remote: s.Remote(), Since: s.Since(), Version: byte(s.Version),
+			Tenant: s.Tenant,
 		}
 		page[i].FromDevice, page[i].ToDevice = s.Bytes()
 	}

@@ -19,11 +19,13 @@ func (ls *loopState) sessionBegan(s *session.Session) {
 	if !g.cfg.Takeover {
 		return
 	}
-	if other := g.sessions.Newest(s.Key, s.ClientID(), func(o *session.Session) bool { return o != s }); other != nil {
+	topo := g.tables.Topology()
+	sameDevice := func(o *session.Session) bool { return o != s && !topo.Separates(o.Tenant, s.Tenant) }
+	if other := g.sessions.Newest(s.Key, s.ClientID(), sameDevice); other != nil {
 		other.YieldTo(s.Notice(DeviceHash{}))
 		s.YieldTo(other.Notice(DeviceHash{}))
 	}
-	if topo := g.tables.Topology(); len(topo.Gateways) < 2 || topo.Features < fsm.FeaturesSecond {
+	if len(topo.Gateways) < 2 || topo.Features < fsm.FeaturesSecond {
 		return // older releases do not know the question
 	}
 	d, ok := session.HashDevice(s.Key, s.ClientID())
@@ -65,9 +67,10 @@ func (g *Gateway) TakeOver(now Moment, begun []Begun) (newer []Begun) {
 	if !g.cfg.Takeover {
 		return nil
 	}
+	topo := g.tables.Topology()
 	var latest []Begun // of their devices
 	for _, b := range begun {
-		s := g.sessions.NewestOfHash(b.Device, nil)
+		s := g.sessions.NewestOfHash(b.Device, func(s *session.Session) bool { return !topo.Separates(s.Tenant, b.Tenant) })
 		if s != nil && s.Begun > b.At {
 			if s.Place.Node != b.Node {
 				newer = append(newer, s.Notice(b.Device))

@@ -169,6 +169,19 @@ type Device struct {
 	SeenDaysAgo *uint32 `json:"seen_days_ago,omitempty" doc:"Days since a session last confirmed the binding; missing without a binding"`
 	// Enforce is the order of the last change, with the rate as it is kept.
 	Enforce *CloseOrder `json:"enforce,omitempty" doc:"What the last change asked for sessions that it puts in the wrong place; missing for next_connect"`
+	Shared  *SharedKey  `json:"shared,omitempty" doc:"Set if devices that routing rules tell apart from this one use its key too"`
+}
+
+// SharedKey lists the other tenants of a device key.
+type SharedKey struct {
+	Others []TenantHome `json:"others" nullable:"false"`
+}
+
+// TenantHome is where the device of another tenant is recorded.
+type TenantHome struct {
+	Cluster string   `json:"cluster"`
+	Binding *NodeRef `json:"binding,omitempty"`
+	Rule    string   `json:"rule,omitempty" doc:"The routing rule that matched it, if that still exists"`
 }
 
 // CloseOrder says what becomes of a device's sessions that a change puts in the wrong place: in another cluster, away from its pin, or blocked. It holds for

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -100,11 +101,17 @@ func (a *app) deviceGet() *cobra.Command {
 		if a.output == outputJSON {
 			return a.printJSON(d)
 		}
-		return a.printFields([]field{
+		fields := []field{
 			{"key", d.Key}, {"cluster", d.Cluster}, {"origin", d.Origin}, {"pin", nodeRef(d.Pin)}, {"strict", yes(d.PinStrict)},
 			{"binding", nodeRef(d.Binding)}, {"blocked", yes(d.Blocked)}, {"enforce", closeOrder(d.Enforce)}, {"seen", seenAgo(d.SeenDaysAgo)},
 			{"version", number(d.Version)},
-		})
+		}
+		if d.Shared != nil {
+			for _, o := range d.Shared.Others {
+				fields = append(fields, field{"other tenant", o.Cluster + "/" + nodeRef(o.Binding) + ", rule: " + cmp.Or(o.Rule, "none")})
+			}
+		}
+		return a.printFields(fields)
 	})
 }
 

@@ -59,6 +59,9 @@ func (f *Fleet) answerDevices(_ context.Context, r devicesRequest) (out devicesR
 		b = b[n:]
 		page, _ := f.entrance.ListSessions(proxy.SessionFilter{Key: key}, 0, devicePlaces)
 		for i := range page {
+			if !f.isRecordedDevice(key, page[i].Tenant, page[i].Node) {
+				continue
+			}
 			out.Places = binary.BigEndian.AppendUint32(out.Places, at)
 			out.Places = binary.BigEndian.AppendUint32(out.Places, uint32(page[i].Cluster))
 			out.Places = binary.BigEndian.AppendUint32(out.Places, uint32(page[i].Node))

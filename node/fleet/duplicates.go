@@ -32,8 +32,7 @@ func (f *Fleet) FindDuplicates(ctx context.Context, q api.DuplicateQuery) client
 	defer cancel()
 	s := search{gateways: &f.gateways, maxDigests: f.maxDigests, salt: make([]byte, 16), missing: map[fsm.GatewayID]bool{}}
 	rand.Read(s.salt)
-	hashes := s.candidates(ctx, q.Limit)
-	pairs := planDuplicates(s.exact(ctx, hashes))
+	pairs := s.findPairs(ctx, q.Limit)
 	if len(pairs) > q.Limit {
 		pairs, s.more = pairs[:q.Limit], true
 	}
@@ -59,9 +58,28 @@ type search struct {
 	maxDigests int
 	salt       []byte
 	missing    map[fsm.GatewayID]bool // did not answer, or not to the end
+	compared   map[uint64]bool        // hashes of earlier rounds
 
 	mu   sync.Mutex // held while a page is taken
 	more bool       // something was left out
+}
+
+// findPairs searches in rounds, because devices of different tenants are candidates too and must not use up the limit.
+func (s *search) findPairs(ctx context.Context, limit int) (pairs []pair) {
+	s.compared = map[uint64]bool{}
+	for wanted := limit; ; wanted = maxPage {
+		hashes := s.candidates(ctx, wanted)
+		unseen := s.more
+		s.more = false
+		pairs = append(pairs, planDuplicates(s.tables.Topology(), s.exact(ctx, hashes))...)
+		if s.more || !unseen || len(hashes) == 0 || len(pairs) >= limit {
+			s.more = s.more || unseen
+			return pairs
+		}
+		for _, h := range hashes {
+			s.compared[h] = true
+		}
+	}
 }
 
 // errFull stops the reading of a gateway's answers before their end.
@@ -125,6 +143,7 @@ func (s *search) candidatesOf(ctx context.Context, parts, part uint64, limit int
 		for b := r.Digests; len(b) >= digestBytes; b = b[digestBytes:] {
 			hash, place := binary.BigEndian.Uint64(b), binary.BigEndian.Uint32(b[8:])
 			switch have, seen := first[hash]; {
+			case s.compared[hash]:
 			case !seen && len(first) >= s.maxDigests:
 				fits = false
 				return errFull

@@ -38,7 +38,7 @@ func TestPlanDuplicates(t *testing.T) {
 		"two devices, sorted by name": {[]found{at("a", 1, "lx", 1, 5), at("b", 2, "lx", 2, 6), at("a", 3, "ky", 1, 5), at("b", 4, "ky", 2, 4)}, []uint64{4, 1}},
 	} {
 		var older []uint64
-		for _, p := range planDuplicates(tc.found) {
+		for _, p := range planDuplicates(fsm.New().Topology(), tc.found) {
 			older = append(older, p.older.id.number)
 			if !bytes.Equal(p.newer.Key, p.older.Key) || !bytes.Equal(p.newer.ClientID, p.older.ClientID) || p.newer.Cluster == p.older.Cluster && p.newer.Node == p.older.Node || byAge(&p.newer, &p.older) <= 0 {
 				t.Errorf("%s: %+v", name, p)

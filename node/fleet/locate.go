@@ -19,7 +19,7 @@ type Location struct {
 }
 
 // Locate asks all gateways for the sessions of a device key and returns where they are, the newest first. complete is false if a gateway did not answer,
-// which may have another one.
+// which may have another one. It leaves out the sessions of other tenants.
 func (f *Fleet) Locate(ctx context.Context, key fsm.DeviceKey) (at []Location, complete bool) {
 	ctx, cancel := context.WithTimeout(ctx, locateWait)
 	defer cancel()
@@ -29,7 +29,9 @@ func (f *Fleet) Locate(ctx context.Context, key fsm.DeviceKey) (at []Location, c
 	for _, a := range answers {
 		complete = complete && a.reply.Next == 0
 		for _, s := range a.reply.Sessions {
-			sessions = append(sessions, found{sessionID{a.gateway, a.reply.Epoch, s.ID}, s})
+			if f.isRecordedDevice(key, s.Tenant, s.Node) {
+				sessions = append(sessions, found{sessionID{a.gateway, a.reply.Epoch, s.ID}, s})
+			}
 		}
 	}
 	slices.SortFunc(sessions, func(a, b found) int { return byAge(&b, &a) })
@@ -37,4 +39,11 @@ func (f *Fleet) Locate(ctx context.Context, key fsm.DeviceKey) (at []Location, c
 		at = append(at, Location{Cluster: s.Cluster, Node: s.Node, ClientID: string(s.ClientID)})
 	}
 	return at, complete
+}
+
+// isRecordedDevice reports whether a session is of the device that operators mean by a key, and not of another tenant.
+// At the recorded node itself, the broker makes no difference between the two.
+func (f *Fleet) isRecordedDevice(key fsm.DeviceKey, tenant fsm.Tenant, at fsm.NodeID) bool {
+	record, _ := f.tables.Device(key)
+	return record.Binding == at || f.tables.Topology().Owns(&record, tenant)
 }

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+
+	"github.com/turnout-mqtt/turnout/fsm"
 )
 
 // pair is two sessions with one client identifier and one device key at two nodes.
@@ -14,18 +16,16 @@ type pair struct {
 
 // planDuplicates pairs the newest session of each device with every older one at another node. Older ones at the same node are left to
 // the broker, which takes them over. The clocks of the gateways decide which is newer; if they say the same, the higher id is.
-func planDuplicates(sessions []found) []pair {
+func planDuplicates(topo *fsm.Topology, sessions []found) []pair {
 	type device struct{ key, clientID string }
-	of := func(s *found) device { return device{string(s.Key), string(s.ClientID)} }
-	newest := map[device]found{}
-	for _, s := range sessions {
-		if have, ok := newest[of(&s)]; !ok || byAge(&have, &s) < 0 {
-			newest[of(&s)] = s
-		}
-	}
+	newest := map[device][]found{} // one for each tenant
 	var pairs []pair
-	for _, s := range sessions {
-		if n := newest[of(&s)]; n.Cluster != s.Cluster || n.Node != s.Node {
+	for _, s := range slices.SortedFunc(slices.Values(sessions), func(a, b found) int { return byAge(&b, &a) }) {
+		d := device{string(s.Key), string(s.ClientID)}
+		i := slices.IndexFunc(newest[d], func(n found) bool { return !topo.Separates(n.Tenant, s.Tenant) })
+		if i < 0 {
+			newest[d] = append(newest[d], s)
+		} else if n := newest[d][i]; n.Cluster != s.Cluster || n.Node != s.Node {
 			pairs = append(pairs, pair{newer: n, older: s})
 		}
 	}

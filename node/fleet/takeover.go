@@ -55,13 +55,15 @@ type listener struct {
 
 // begunRequest and begunReply hold sessions of begunBytes each.
 type begunRequest struct {
-	Now   proxy.Moment `cbor:"1,keyasint"`
-	Begun []byte       `cbor:"2,keyasint,omitempty"`
+	Now     proxy.Moment `cbor:"1,keyasint"`
+	Begun   []byte       `cbor:"2,keyasint,omitempty"`
+	Tenants []fsm.Tenant `cbor:"3,keyasint,omitempty"`
 }
 
 type begunReply struct {
-	Now   proxy.Moment `cbor:"1,keyasint"`
-	Newer []byte       `cbor:"2,keyasint,omitempty"`
+	Now     proxy.Moment `cbor:"1,keyasint"`
+	Newer   []byte       `cbor:"2,keyasint,omitempty"`
+	Tenants []fsm.Tenant `cbor:"3,keyasint,omitempty"`
 }
 
 // NewTakeover returns a Takeover. [Takeover.Connect] must be called before [Takeover.Run], and before the peer opens.
@@ -80,8 +82,8 @@ func (t *Takeover) Calls() map[string]peer.Call {
 }
 
 func (t *Takeover) answerBegun(_ context.Context, r begunRequest) (begunReply, error) {
-	newer := t.sessions.TakeOver(r.Now, decodeBegun(r.Begun))
-	return begunReply{Now: t.sessions.Now(), Newer: encodeBegun(newer)}, nil
+	newer := t.sessions.TakeOver(r.Now, decodeBegun(r.Begun, r.Tenants))
+	return begunReply{Now: t.sessions.Now(), Newer: encodeBegun(newer), Tenants: t.listTenants(newer)}, nil
 }
 
 // Run tells the other gateways until ctx ends.
@@ -160,11 +162,11 @@ func (t *Takeover) send(ctx context.Context, id fsm.GatewayID, other *listener) 
 }
 
 func (t *Takeover) sendBatch(ctx context.Context, id fsm.GatewayID, batch []proxy.Begun) bool {
-	sessions := encodeBegun(batch)
+	sessions, tenants := encodeBegun(batch), t.listTenants(batch)
 	for range begunTries {
-		r, err := ask[begunReply](ctx, &t.gateways, id, callBegun, begunRequest{Now: t.sessions.Now(), Begun: sessions})
+		r, err := ask[begunReply](ctx, &t.gateways, id, callBegun, begunRequest{Now: t.sessions.Now(), Begun: sessions, Tenants: tenants})
 		if err == nil {
-			t.sessions.TakeOver(r.Now, decodeBegun(r.Newer))
+			t.sessions.TakeOver(r.Now, decodeBegun(r.Newer, r.Tenants))
 			return true
 		}
 		select {
@@ -174,6 +176,18 @@ func (t *Takeover) sendBatch(ctx context.Context, id fsm.GatewayID, batch []prox
 		}
 	}
 	return false
+}
+
+// listTenants returns the tenants of sessions. Without routing rules they tell nothing apart, so they are not sent.
+func (t *Takeover) listTenants(list []proxy.Begun) []fsm.Tenant {
+	if len(t.tables.Topology().Rules.List()) == 0 {
+		return nil
+	}
+	tenants := make([]fsm.Tenant, len(list))
+	for i := range list {
+		tenants[i] = list[i].Tenant
+	}
+	return tenants
 }
 
 func encodeBegun(list []proxy.Begun) []byte {
@@ -193,13 +207,16 @@ func encodeBegun(list []proxy.Begun) []byte {
 	return b
 }
 
-func decodeBegun(b []byte) []proxy.Begun {
+func decodeBegun(b []byte, tenants []fsm.Tenant) []proxy.Begun {
 	list := make([]proxy.Begun, 0, len(b)/begunBytes)
 	for ; len(b) >= begunBytes; b = b[begunBytes:] {
 		list = append(list, proxy.Begun{
 			Device: proxy.DeviceHash{Key: binary.BigEndian.Uint64(b), Client: binary.BigEndian.Uint64(b[8:])},
 			At:     proxy.Moment(binary.BigEndian.Uint64(b[16:])), Node: fsm.NodeID(binary.BigEndian.Uint32(b[24:])), Clean: b[28] != 0,
 		})
+	}
+	for i := range min(len(list), len(tenants)) {
+		list[i].Tenant = tenants[i]
 	}
 	return list
 }

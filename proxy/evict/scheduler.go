@@ -181,5 +181,7 @@ func (s *Scheduler) scanSessions(ctx context.Context, now time.Time, orders uint
 // readCandidate reads the topology after the record, so that it is not older: a pin must find its node.
 func (s *Scheduler) readCandidate(one *session.Session, now time.Time) candidate {
 	record, _ := s.Tables.Device(one.Key)
-	return candidate{Session: one, record: record, topo: s.Tables.Topology(), now: now}
+	topo := s.Tables.Topology()
+	topo.Narrow(&record, one.Tenant)
+	return candidate{Session: one, record: record, topo: topo, now: now}
 }

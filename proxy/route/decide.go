@@ -50,6 +50,13 @@ type Request struct {
 	Device     fsm.Device // the record
 	Facts      *Facts     // for routing rules; may be nil if the view has none
 	Choice     Choice     // see View.LeftToChoice
+
+	// Set by View.FindTenant.
+	rule        int // position of the first matching rule, if matched
+	matched     bool
+	otherTenant bool // the device of another tenant was recorded first
+	recordFull  bool // and the record has no room for this one
+	claims      bool // the record's fingerprint is missing or out of date
 }
 
 // Health says which nodes did not answer this gateway lately.
@@ -68,11 +75,12 @@ type Decision struct {
 	// Confirm is whether the device has a binding that was not confirmed yet on the current day of the tables.
 	Confirm bool
 
-	binds  bool      // a success at owner is to be recorded as the device's binding
-	moved  bool      // the same for any other node, because the device's record names a wrong place
-	places bool      // the record does not name the cluster yet
-	owner  *fsm.Node // the node of the rule, or the first one on the ring that may be the home of devices
-	home   *fsm.Node // see Home
+	binds  bool       // a success at owner is to be recorded as the device's binding
+	moved  bool       // the same for any other node, because the device's record names a wrong place
+	places bool       // the record does not name the cluster yet
+	owner  *fsm.Node  // the node of the rule, or the first one on the ring that may be the home of devices
+	home   *fsm.Node  // see Home
+	claim  fsm.NodeID // see Claims
 
 	candidates [MaxCandidates]*fsm.Node
 	count      int
@@ -112,6 +120,9 @@ func Decide(v *View, req *Request, health Health, limit int) (d Decision) {
 	d.places = dev.Cluster != cv.cluster.ID
 	d.Confirm = req.Found && NeedsConfirmation(v.Topology, dev)
 	pin, binding := homes(cv.cluster, dev)
+	if req.claims && binding != nil {
+		d.claim = binding.ID
+	}
 	if dev.PinStrict && dev.Pin != 0 {
 		d.NodeBy = ByPin
 		if pin == nil || pin.Address == "" {
@@ -151,6 +162,7 @@ func Decide(v *View, req *Request, health Health, limit int) (d Decision) {
 	if d.binds && !cv.cluster.Spec.NotSticky {
 		d.home = d.owner
 	}
+	d.binds = d.binds && !req.recordFull
 	if d.count == 0 {
 		d.Refusal = NoNode
 	}
@@ -203,20 +215,18 @@ func (v *View) chooseOwnCluster(req *Request) (c choice) {
 	}
 
 	// 2. Routing rules: what operators said about devices like this one.
-	if v.rules != nil && req.Facts != nil {
-		if i := v.rules.match(req.Facts); i != noRule {
-			c.rule = &v.rules.of.Items[i]
-			switch c.rule.Action {
-			case fsm.RuleCluster:
-				c.by = ByRule
-				if c.cluster, c.node = v.targets[i].cluster, v.targets[i].node; c.cluster == nil {
-					c.refusal = NoCluster
-				}
-				return c
-			case fsm.RuleRefuse:
-				c.by, c.refusal = ByRule, RuleRefuses
-				return c
+	if i := v.matchRule(req); i != noRule {
+		c.rule = &v.rules.of.Items[i]
+		switch c.rule.Action {
+		case fsm.RuleCluster:
+			c.by = ByRule
+			if c.cluster, c.node = v.targets[i].cluster, v.targets[i].node; c.cluster == nil {
+				c.refusal = NoCluster
 			}
+			return c
+		case fsm.RuleRefuse:
+			c.by, c.refusal = ByRule, RuleRefuses
+			return c
 		}
 	}
 

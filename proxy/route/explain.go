@@ -102,6 +102,7 @@ func Explain(v *View, ask ExplainRequest, g Gateway) Explanation {
 		e.step("The key is empty: the gateway uses a random hash for this connection and records nothing.")
 	}
 	req.Device, req.Found = g.Device(e.Key)
+	v.FindTenant(&req)
 	if req.Keyed && !req.Found && !g.MayPlace() {
 		e.refuse(NotReady, "There is no record of this device, but the tables of this gateway have not caught up since its start.")
 		return e
@@ -163,6 +164,8 @@ func (e *Explanation) tellRecorded(req *Request) {
 		e.step("There is no record of this device.")
 	case req.Device.Blocked:
 		e.step("The record of this device says that it is blocked.")
+	case req.otherTenant:
+		e.step("By what is known here, the routing rules tell this connection apart from the first device with its key. Each has its own home.")
 	case req.Device.Cluster == 0:
 		e.step("The record of this device names no cluster.")
 	}
@@ -307,6 +310,8 @@ func (e *Explanation) tellRecord(req *Request, d *Decision) {
 	case d.Instead != nil: // tellHome says so
 	case req.Device.PinStrict && d.NodeBy == ByPin:
 		e.step("The pin is strict: no other node is tried.")
+	case req.recordFull:
+		e.step("Nothing is recorded: the record of this key has no room for another tenant.")
 	case d.Cluster.Spec.NotSticky && !d.binds:
 		e.step("Nothing is recorded: the cluster is not sticky, and the ring decides each time.")
 	case d.binds && !e.Records:

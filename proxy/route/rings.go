@@ -81,7 +81,7 @@ func (v *View) Decides(req *Request, health Health) bool {
 	if v.Complete() || req.Found && dev.Blocked {
 		return true
 	}
-	if v.rulesWait() && (dev.Cluster == 0 || dev.Origin != fsm.OriginAssigned && dev.Pin == 0) {
+	if v.rulesWait() && (dev.Cluster == 0 || dev.Others != "" || dev.Origin != fsm.OriginAssigned && dev.Pin == 0) {
 		return false
 	}
 	c := v.chooseCluster(req)

@@ -18,7 +18,8 @@ type Begun struct {
 	Device DeviceHash
 	At     Moment
 	Node   fsm.NodeID
-	Clean  bool // its CONNECT asked for a new session (Clean Start)
+	Clean  bool       // its CONNECT asked for a new session (Clean Start)
+	Tenant fsm.Tenant // unknown if the gateway is of an older release
 }
 
 // DeviceHash is the same for sessions with the same device key and the same client identifier.
@@ -40,7 +41,7 @@ func HashDevice(key fsm.DeviceKey, clientID string) (d DeviceHash, ok bool) {
 
 // Notice describes the session, whose device has the hash d.
 func (s *Session) Notice(d DeviceHash) Begun {
-	return Begun{Device: d, At: s.Begun, Node: s.Place.Node, Clean: s.flags&flagClean != 0}
+	return Begun{Device: d, At: s.Begun, Node: s.Place.Node, Clean: s.flags&flagClean != 0, Tenant: s.Tenant}
 }
 
 // YieldTo ends the session if its device has a newer one at another node. The will is treated as one server would

@@ -32,6 +32,7 @@ export async function open(page, { key }) {
     replace(record, device ? facts([
       ['Cluster', device.cluster ? h('a', { href: at`/clusters/${device.cluster}` }, device.cluster) : 'none'], ['Chosen by', { assigned: 'an operator', placed: 'the policy or a rule, when it first connected' }[device.origin]],
       ['Pinned to', device.pin && nodeName(device.pin) + (device.pin_strict ? ', and no other node' : '')], ['Returns to', device.binding && nodeName(device.binding)],
+      ['Other tenants with this key', device.shared?.others.map(o => o.cluster + (o.rule ? ` (rule ${o.rule})` : '')).join(', ')],
       ['Last confirmed', device.seen_days_ago === undefined ? null : device.seen_days_ago === 0 ? 'today' : number(device.seen_days_ago) + ' days ago'],
     ]) : null)
     replace(route, h('p', explained.steps.filter(s => !s.startsWith('Try ')).join(' ')), explained.nodes.length ? table('Nodes in the order in which they are tried', [
