@@ -61,7 +61,7 @@ func newCircle(members []fsm.NodeID, replication int, hash func([]byte) uint64) 
 	unsorted := make([]position, 0, len(members)*replication)
 	c := &circle{positions: make([]position, cap(unsorted)), shift: 64 - bits.Len(uint(cap(unsorted)))}
 	c.first = make([]int32, 1<<(64-c.shift)+1)
-	var name []byte
+	name := make([]byte, 0, 32) // room for both numbers, so that no position allocates
 	for m, id := range members {
 		for r := range replication {
 			name = append(strconv.AppendInt(name[:0], int64(r), 10), ":n"...)
