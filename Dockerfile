@@ -13,6 +13,8 @@ COPY turnout /turnout
 COPY ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 # Directories inside of what is copied keep their mode: 0700 for the data, which is the user's, and 1777 for /tmp.
 COPY --chown=65532:65532 data /var/lib
+# For backup.dir. A named volume that is mounted here gets this owner.
+COPY --chown=65532:65532 data/turnout /backup
 # With it comes the link that puts turnout on the PATH.
 COPY scratch /
 # A number, so that an orchestrator can see that it is not root.

@@ -52,7 +52,7 @@ services:
       TURNOUT_NAME: gw-1
       TURNOUT_PEER__ADVERTISE: gw-1:7400
       TURNOUT_PEER__GOSSIP_ADVERTISE: gw-1:7401
-    volumes: ["./compose/turnout.yaml:/etc/turnout/turnout.yaml:ro", "gw-1:/var/lib/turnout"]
+    volumes: ["./compose/turnout.yaml:/etc/turnout/turnout.yaml:ro", "gw-1:/var/lib/turnout", "backup:/backup"]
     secrets:
       - {source: gw-1-cert, target: peer.crt}
       - {source: gw-1-key, target: peer.key}
@@ -70,7 +70,7 @@ services:
       TURNOUT_NAME: gw-2
       TURNOUT_PEER__ADVERTISE: gw-2:7400
       TURNOUT_PEER__GOSSIP_ADVERTISE: gw-2:7401
-    volumes: ["./compose/turnout.yaml:/etc/turnout/turnout.yaml:ro", "gw-2:/var/lib/turnout"]
+    volumes: ["./compose/turnout.yaml:/etc/turnout/turnout.yaml:ro", "gw-2:/var/lib/turnout", "backup:/backup"]
     secrets:
       - {source: gw-2-cert, target: peer.crt}
       - {source: gw-2-key, target: peer.key}
@@ -88,7 +88,7 @@ services:
       TURNOUT_NAME: gw-3
       TURNOUT_PEER__ADVERTISE: gw-3:7400
       TURNOUT_PEER__GOSSIP_ADVERTISE: gw-3:7401
-    volumes: ["./compose/turnout.yaml:/etc/turnout/turnout.yaml:ro", "gw-3:/var/lib/turnout"]
+    volumes: ["./compose/turnout.yaml:/etc/turnout/turnout.yaml:ro", "gw-3:/var/lib/turnout", "backup:/backup"]
     secrets:
       - {source: gw-3-cert, target: peer.crt}
       - {source: gw-3-key, target: peer.key}
@@ -199,6 +199,7 @@ volumes:
   gw-1: {}
   gw-2: {}
   gw-3: {}
+  backup: {}
   west-1: {}
   west-2: {}
   east-1: {}

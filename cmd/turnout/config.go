@@ -17,7 +17,8 @@ func (a *app) configCommand() *cobra.Command {
 		Use:   "check [FILE]",
 		Short: "Check a configuration file without starting anything",
 		Long: `Check a configuration file together with the environment, as serve reads them. The error for an unknown key names its line. It also reads
-the certificates, keys and tokens that the file names; --files=false leaves them out, for a check on another machine. Without FILE, it checks the file in TURNOUT_CONFIG.`,
+the certificates, keys and tokens that the file names, and tests that this user can write to backup.dir; --files=false leaves that out, for a
+check on another machine. Without FILE, it checks the file in TURNOUT_CONFIG.`,
 		Args: cobra.MaximumNArgs(1),
 	}
 	files := check.Flags().Bool("files", true, "also read the files that the configuration names")

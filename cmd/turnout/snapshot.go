@@ -109,7 +109,7 @@ func staleness(b client.Backup) string {
 func (a *app) snapshotInspect() *cobra.Command {
 	c := &cobra.Command{
 		Use: "inspect FILE", Short: "Verify a backup file and print its contents", Args: cobra.ExactArgs(1),
-		Long: `Verify the checksum and every record of a backup file and print a summary. No gateway is needed. The command takes as much memory as the
+		Long: `Check a backup file as a restore does, with its checksum, settings and every record, and print a summary. No gateway is needed. The command takes as much memory as the
 tables, about 1 GB for 10 million devices.`,
 	}
 	a.outputFlag(c)

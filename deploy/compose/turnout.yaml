@@ -23,3 +23,5 @@ peer:
 # 5000 sessions / 500 a second + 5 s = 15 s, and a quarter more. stop_grace_period is 5 s over timeout.
 shutdown: {delay: 5s, close_rate: 500, timeout: 20s}
 bootstrap: {unknown: {policy: weighted}}
+# All gateways share this volume, and the leader writes to it.
+backup: {dir: /backup, every: 24h, keep: 7}

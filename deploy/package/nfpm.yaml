@@ -17,6 +17,7 @@ contents:
   - {dst: /etc/turnout, type: dir, file_info: {mode: 0750, owner: root, group: turnout}}
   - {src: deploy/package/turnout.yaml, dst: /etc/turnout/turnout.yaml, type: config|noreplace, file_info: {mode: 0640, owner: root, group: turnout}}
   - {dst: /var/lib/turnout, type: dir, file_info: {mode: 0700, owner: turnout, group: turnout}}
+  - {dst: /var/backups/turnout, type: dir, file_info: {mode: 0700, owner: turnout, group: turnout}}
 scripts:
   preinstall: deploy/package/preinstall.sh
   postinstall: deploy/package/postinstall.sh

@@ -17,5 +17,8 @@ remove | purge | 0)
 	if [ -d /var/lib/turnout ]; then
 		echo "turnout: the data in /var/lib/turnout and the user turnout are kept. To delete them: rm -r /var/lib/turnout; userdel turnout"
 	fi
+	if [ -d /var/backups/turnout ]; then
+		echo "turnout: the backups in /var/backups/turnout are kept"
+	fi
 	;;
 esac

@@ -13,3 +13,5 @@ bootstrap: {identity: "{client_id}", unknown: {policy: refuse}}
 # The unit waits 145 s for a stop: TimeoutStopSec must be 5 s over timeout.
 max_sessions: 50000
 shutdown: {close_rate: 500, timeout: 2m20s}
+# Scheduled backups. The unit lets the gateway write this directory; docs/backup.md says how to use another one.
+# backup: {dir: /var/backups/turnout, every: 24h, keep: 7}

@@ -26,3 +26,5 @@ peer:
 # 50000 sessions / 500 a second + 10 s = 110 s, and a quarter more. TimeoutStopSec of the unit is 5 s over timeout.
 shutdown: {delay: 10s, close_rate: 500, timeout: 2m20s}
 log: {format: json}
+# Scheduled backups. The unit lets the gateway write this directory; docs/backup.md says how to use another one.
+# backup: {dir: /var/backups/turnout, every: 24h, keep: 7}

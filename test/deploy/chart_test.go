@@ -120,3 +120,34 @@ func TestChartRefusesWrongValues(t *testing.T) {
 		}
 	}
 }
+
+// TestChartMountsBackups wants backup.dir on a volume that outlives the pod, however the values ask for backups.
+func TestChartMountsBackups(t *testing.T) {
+	for options, volume := range map[string]string{
+		"--set backup.enabled=true":                             "data",
+		"--set backup.enabled=true,backup.existingClaim=shared": "backup",
+		"--set config.backup.dir=/backup":                       "data",
+		"--set config.backup.dir=/var/lib/turnout":              "data",
+	} {
+		dir, out, err := render(t, bounded(t), options)
+		if err != nil {
+			t.Fatalf("%s: %v\n%s", options, err, out)
+		}
+		o := loadObjectsOf(t, dir)
+		c := container(t, o)
+		cfg := load(t, only(t, o.configs).Data["turnout.yaml"], podEnvironment(t, c, "turnout-0")...)
+		var mounted []string
+		for _, m := range c.VolumeMounts {
+			if m.MountPath == cfg.Backup.Dir && !m.ReadOnly {
+				mounted = append(mounted, m.Name)
+			}
+		}
+		if len(mounted) != 1 || mounted[0] != volume {
+			t.Errorf("%s: backup.dir %q is on %v, want %s", options, cfg.Backup.Dir, mounted, volume)
+		}
+		claim := only(t, o.sets).Spec.Template.Spec.Volumes[0].PersistentVolumeClaim
+		if shared := claim != nil && claim.ClaimName == "shared"; shared != (volume == "backup") {
+			t.Errorf("%s: the claim is %+v", options, claim)
+		}
+	}
+}

@@ -162,6 +162,11 @@ func TestComposeGatewaysRun(t *testing.T) {
 	s := newStage(t)
 	all := s.compose.gateways()
 	s.secretsLikeKubernetes(all[2])
+	t.Cleanup(func() { // after the containers that share it
+		if out, err := run(context.Background(), "", "docker", "volume", "rm", s.container("backup")); err != nil {
+			t.Errorf("remove volume: %v\n%s", err, out)
+		}
+	})
 	for _, name := range all {
 		t.Cleanup(func() {
 			if t.Failed() {
@@ -182,6 +187,10 @@ func TestComposeGatewaysRun(t *testing.T) {
 	}
 	s.waitFor(all[0], "three voters", voters(3), "gateway", "list", "--output", "json")
 	s.waitFor(all[0], "a new cluster", any, "cluster", "add", "lab", "--node", "l1=10.1.2.3:1883", "--wait", "all")
+	eventually(t, s.ctx, "a scheduled backup", func() (bool, string) {
+		out, err := run(s.ctx, "", "docker", "exec", s.container(all[1]), "turnout", "snapshot", "list", "/backup")
+		return err == nil && strings.Contains(out, " ok"), out
+	})
 	s.down(all[0])
 	s.waitFor(all[1], "a write by the two that are left", any, "device", "assign", "meter-1", "lab")
 	s.up(all[0])

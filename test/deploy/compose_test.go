@@ -226,6 +226,9 @@ func TestComposeGateways(t *testing.T) {
 		if s.mounts()[cfg.DataDir] != name {
 			t.Errorf("%s: data_dir %s is not its own volume", name, cfg.DataDir)
 		}
+		if s.mounts()[cfg.Backup.Dir] != "backup" {
+			t.Errorf("%s: backup.dir %q is not the shared volume", name, cfg.Backup.Dir)
+		}
 		if !s.ReadOnly || !slices.Contains(s.CapDrop, "ALL") || !slices.Contains(s.SecurityOpt, "no-new-privileges:true") {
 			t.Errorf("%s may do more than it needs", name)
 		}

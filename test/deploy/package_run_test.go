@@ -33,12 +33,18 @@ func TestPackage(t *testing.T) {
 	m.run(`test -s "$(sed -n 's/^# \([^ ]*configuration.md\) explains.*/\1/p' /etc/turnout/turnout.yaml)"`)
 	m.run("test -L /etc/systemd/system/multi-user.target.wants/turnout.service")
 
+	m.run("sed -i 's/^# backup:/backup:/' /etc/turnout/turnout.yaml")
+
 	// The gateway runs as systemd would start it.
 	m.start("mosquitto", "-p", "1884")
 	command := m.run("sed -n 's/^ExecStart=//p' /usr/lib/systemd/system/turnout.service")
 	gateway := m.start(append([]string{"runuser", "-u", "turnout", "--"}, strings.Fields(command)...)...)
 	eventually(t, m.ctx, "the gateway", func() (bool, string) {
 		out, err := m.try("turnout health --ready")
+		return err == nil, out
+	})
+	eventually(t, m.ctx, "a scheduled backup", func() (bool, string) {
+		out, err := m.try("turnout snapshot inspect /var/backups/turnout/*.backup")
 		return err == nil, out
 	})
 	m.run("turnout cluster add west --driver static --node w1=127.0.0.1:1884 --wait all && turnout device assign meter-1 west --wait all")
@@ -72,7 +78,7 @@ func TestPackage(t *testing.T) {
 	says(t, m.run("cat /var/log/asked"), "stop turnout.service")
 	m.run("test ! -e /usr/bin/turnout && grep -q '# ours' /etc/turnout/turnout.yaml && test -d /var/lib/turnout/raft")
 	says(t, m.run("dpkg --purge turnout"), "/var/lib/turnout and the user turnout are kept")
-	m.run("test ! -e /etc/turnout/turnout.yaml && test -d /var/lib/turnout/raft")
+	m.run("test ! -e /etc/turnout/turnout.yaml && test -d /var/lib/turnout/raft && test -s /var/backups/turnout/*.backup")
 }
 
 // TestPackageKeepsManualSetup installs the deb where somebody has set up a gateway by hand. dpkg must not ask: nobody answers.

@@ -20,6 +20,14 @@ storage:
   className: "" # empty: the default class of the cluster
   accessMode: ReadWriteOncePod
 
+# Scheduled backups, which the leader writes to /backup.
+backup:
+  enabled: false
+  every: 24h
+  keep: 7
+  # A PersistentVolumeClaim with ReadWriteMany that all gateways share. Empty: a directory on each gateway's data volume, which is lost with it.
+  existingClaim: ""
+
 # Where devices connect. Each name is a port of the Service and of the pods.
 listeners:
   - name: mqtt

@@ -68,5 +68,14 @@ app.kubernetes.io/instance: {{ .Release.Name }}
     "close_rate" (int .Values.shutdown.closeRate)
     "timeout" (printf "%ss" (include "turnout.timeout" .)))
   "log" (dict "format" "json") }}
+{{- if (.Values.backup).enabled }}
+{{- $_ := set $config "backup" (merge (dict "dir" "/backup") (pick .Values.backup "every" "keep")) }}
+{{- end }}
 {{- mergeOverwrite $config (deepCopy .Values.config) | toYaml }}
+{{- end }}
+
+{{/* Where the volume for backups is mounted: at backup.dir, also if `config` sets it. Empty without backups, and for a directory that has a volume. */}}
+{{- define "turnout.backupMount" -}}
+{{- $dir := dig "backup" "dir" "" (include "turnout.config" . | fromYaml) }}
+{{- if not (regexMatch "^/(var/lib/turnout|tmp)(/|$)" $dir) }}{{ $dir }}{{ end -}}
 {{- end }}

@@ -1,4 +1,6 @@
 {{- $name := include "turnout.name" . }}
+{{- $backupMount := include "turnout.backupMount" . }}
+{{- $backupClaim := and $backupMount (.Values.backup).existingClaim }}
 # The gateways. The first three found the cluster and vote; every further replica serves devices all the same, and takes a vote when one is free.
 apiVersion: apps/v1
 kind: StatefulSet
@@ -133,6 +135,11 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/turnout}
+            {{- if $backupClaim }}
+            - {name: backup, mountPath: {{ quote $backupMount }}}
+            {{- else if $backupMount }}
+            - {name: data, mountPath: {{ quote $backupMount }}, subPath: backup}
+            {{- end }}
             - {name: tmp, mountPath: /tmp}
             - {name: config, mountPath: /etc/turnout/config, readOnly: true}
             - {name: peer, mountPath: /etc/turnout/peer, readOnly: true}
@@ -150,6 +157,10 @@ spec:
             {{- end }}
             {{- end }}
       volumes:
+        {{- if $backupClaim }}
+        - name: backup
+          persistentVolumeClaim: {claimName: {{ quote $backupClaim }}}
+        {{- end }}
         - name: tmp
           emptyDir: {sizeLimit: 64Mi}
         - name: config
