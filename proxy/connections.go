@@ -158,13 +158,16 @@ func (p *pendingConn) entry(what connlog.Event) connlog.Entry {
 }
 
 // noteEnd remembers how a session ended.
-func (g *Gateway) noteEnd(s *session.Session, reason string, c relay.Cause) {
+func (g *Gateway) noteEnd(s *session.Session, reason string, c relay.Cause, ending *session.Ending) {
 	if g.connections == nil {
 		return
 	}
 	e := connlog.Entry{
 		Event: connlog.Ended, Reason: reason, Text: endText(reason, c), Key: string(s.Key), ClientID: s.ClientID(), Source: s.Remote(),
 		Listener: g.cfg.Listeners[s.Listener].Name, Protocol: s.Version.String(), Begun: int64(s.Begun),
+	}
+	if ending != nil && ending.Cause == c && ending.Detail != "" {
+		e.Detail, e.Text = ending.Detail, ending.Text
 	}
 	if c := g.tables.Topology().ClusterByID(s.Place.Cluster); c != nil {
 		e.Cluster = string(c.Name)

@@ -80,7 +80,7 @@ func (g *Gateway) sessionEnded(s *session.Session, st relay.Stats, ending *sessi
 		reason = v.Reason
 	}
 	g.metrics.ends.WithLabelValues(reason).Inc()
-	g.noteEnd(s, reason, st.Cause)
+	g.noteEnd(s, reason, st.Cause, ending)
 	countClosed(g.metrics.closed, s, st, ending)
 	g.admission.Leave()
 }

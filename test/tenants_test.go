@@ -3,6 +3,7 @@ package test
 import (
 	"fmt"
 	"maps"
+	"strings"
 	"testing"
 
 	"github.com/turnout-mqtt/turnout/api/client"
@@ -80,6 +81,11 @@ func TestTwoTenantsOneClientID(t *testing.T) {
 		return c.PutDevice(w.ctx, "a", client.DevicePut{Cluster: "north", Close: &client.CloseOrder{Mode: "close"}}, all)
 	})
 	w.eventually("the end of the moved session", func() (bool, string) { return hasEnded(first["a"]), "" })
+	w.eventually("its reason in the log", func() (bool, string) {
+		log, err := w.operator().Connections(w.ctx, client.ConnectionQuery{Device: "a", Reason: "moved"})
+		named := len(log.Items) == 1 && strings.Contains(log.Items[0].Cause, "to the cluster north by change ")
+		return named && log.Items[0].Detail == "reassigned", fmt.Sprint(log, err)
+	})
 	for _, d := range second {
 		err := d.Publish(w.ctx, harness.Message{Topic: "alive", QoS: 1})
 		if err != nil || len(d.Received()) > 0 {

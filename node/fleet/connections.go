@@ -50,6 +50,7 @@ type connection struct {
 	Node     string         `cbor:"14,keyasint,omitempty"`
 	Tries    []try          `cbor:"15,keyasint,omitempty"`
 	Begun    int64          `cbor:"16,keyasint,omitempty"`
+	Detail   string         `cbor:"17,keyasint,omitempty"`
 }
 
 type try struct {
@@ -114,7 +115,7 @@ func (f *Fleet) answerConnections(_ context.Context, r connectionsRequest) (out 
 
 func newConnection(e *connlog.Entry) connection {
 	c := connection{
-		Event: uint8(e.Event), Count: e.Count, First: e.First.UnixMilli(), Last: e.Last.UnixMilli(), Reason: e.Reason, Text: []byte(e.Text),
+		Event: uint8(e.Event), Count: e.Count, First: e.First.UnixMilli(), Last: e.Last.UnixMilli(), Reason: e.Reason, Detail: e.Detail, Text: []byte(e.Text),
 		Key: []byte(e.Key), ClientID: []byte(e.ClientID), Username: []byte(e.Username), Source: e.Source, Listener: e.Listener, Protocol: e.Protocol,
 		Cluster: e.Cluster, Node: e.Node, Begun: e.Begun,
 	}
@@ -135,7 +136,7 @@ func (c *connection) size() int {
 
 func (c *connection) json() client.Connection {
 	out := client.Connection{
-		Event: connlog.Event(c.Event).String(), Reason: c.Reason, Cause: string(c.Text), Count: c.Count, First: time.UnixMilli(c.First).UTC(),
+		Event: connlog.Event(c.Event).String(), Reason: c.Reason, Detail: c.Detail, Cause: string(c.Text), Count: c.Count, First: time.UnixMilli(c.First).UTC(),
 		Last: time.UnixMilli(c.Last).UTC(), Key: string(c.Key), ClientID: string(c.ClientID), Username: string(c.Username), Listener: c.Listener,
 		Protocol: c.Protocol, Cluster: c.Cluster, Node: c.Node,
 	}

@@ -38,6 +38,7 @@ type Entry struct {
 	First    time.Time
 	Last     time.Time
 	Reason   string // of a closed set, as metrics show it
+	Detail   string // of a closed set: why the gateway ended a session with the reason "moved"
 	Text     string // the cause in words
 	Key      string // device key
 	ClientID string

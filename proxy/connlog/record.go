@@ -19,15 +19,15 @@ type record struct {
 
 // kind is what many entries have in common. They share it.
 type kind struct {
-	event                                     Event
-	reason, listener, protocol, cluster, node string
+	event                                             Event
+	reason, detail, listener, protocol, cluster, node string
 }
 
 // maxKinds bounds what the log knows to be shared. Clusters and nodes come and go.
 const maxKinds = 1 << 14
 
 func (s *store) kindOf(e *Entry) *kind {
-	k := kind{event: e.Event, reason: e.Reason, listener: e.Listener, protocol: e.Protocol, cluster: e.Cluster, node: e.Node}
+	k := kind{event: e.Event, reason: e.Reason, detail: e.Detail, listener: e.Listener, protocol: e.Protocol, cluster: e.Cluster, node: e.Node}
 	known := s.kinds[k]
 	if known == nil {
 		if len(s.kinds) == maxKinds {
@@ -56,6 +56,7 @@ func (r *record) entry() Entry {
 	e := Entry{
 		Event: r.event, Count: r.count, First: time.Unix(0, r.first), Last: time.Unix(0, r.last), Reason: r.reason, Text: r.text, Key: r.key, ClientID: r.clientID,
 		Username: r.username, Source: netip.AddrPortFrom(r.source, r.port), Listener: r.listener, Protocol: r.protocol, Cluster: r.cluster, Node: r.node, Begun: r.begun,
+		Detail: r.detail,
 	}
 	if r.tries != nil {
 		e.Tries = *r.tries
@@ -65,7 +66,8 @@ func (r *record) entry() Entry {
 
 // alike reports whether an entry of this kind can be one with the record, with a higher count.
 func (r *record) alike(e *Entry, k *kind) bool {
-	return (r.kind == k || *r.kind == *k) && r.source == e.Source.Addr() && r.clientID == e.ClientID && r.username == e.Username
+	return (r.kind == k || *r.kind == *k) && r.source == e.Source.Addr() && r.clientID == e.ClientID && r.username == e.Username &&
+		(e.Detail == "" || r.text == e.Text) // the text names a move or a change
 }
 
 // size is about how much memory the record uses. Most texts belong to others.

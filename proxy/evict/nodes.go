@@ -29,8 +29,9 @@ type leavingNodes struct {
 // leavingNode is lost, drained or both. Sessions that began after its Version stay: they found no other node.
 type leavingNode struct {
 	*fsm.Node
-	lostAt  time.Time // its cluster does not list it, so its devices are cut off from the rest; zero: it is listed
-	drainAt time.Time // the other gateways know of the drain by then; zero: there is none, or it is on hold
+	lostAt    time.Time // its cluster does not list it, so its devices are cut off from the rest; zero: it is listed
+	drainAt   time.Time // the other gateways know of the drain by then; zero: there is none, or it is on hold
+	drainText string    // for the connection log; made when the first session is closed
 }
 
 // followTopology finds the leaving nodes. It reports whether the topology can make any session due.

@@ -16,8 +16,10 @@ type policy struct {
 	// check says whether a session is due. It runs in the scan, and again right before the session is closed.
 	check func(*candidate) (decision, bool)
 	// ready says whether the devices of a queue have a node to go to. It adds the nodes that it waits for to watch.
-	ready  func(c *candidate, d *decision, nodes Nodes, watch map[fsm.NodeID]fsm.ClusterID) bool
-	closed func(*candidate)
+	ready func(c *candidate, d *decision, nodes Nodes, watch map[fsm.NodeID]fsm.ClusterID) bool
+	// explain gives the reason and its words for the connection log, right before the session is closed.
+	explain func(*fsm.Tables, *candidate, *decision) (reason, text string)
+	closed  func(*candidate)
 }
 
 // candidate is a session with what the tables say about it.
@@ -128,6 +130,9 @@ func (s *Scheduler) closeFirst(q *queue, now time.Time, watch map[fsm.NodeID]fsm
 		}
 		if wait := max(s.fleetPacer.Wait(now), pacer.Wait(now)); wait > 0 {
 			return wait
+		}
+		if p.explain != nil {
+			d.ending.Detail, d.ending.Text = p.explain(s.Tables, &c, &d)
 		}
 		if q.ids = q.ids[1:]; first.Close(&d.ending) {
 			s.fleetPacer.Take(now)

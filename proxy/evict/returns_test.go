@@ -87,6 +87,7 @@ func TestDevicesReturnHome(t *testing.T) {
 		h.EditSpec(func(s *fsm.ClusterSpec) { s.NoReturns = false })
 		h.after(time.Minute, "a", 100)
 		h.after(time.Hour, "stays", 0)
+		h.wantReason("a-0", "return_home: the device was sent to its home node w1, which is up")
 		for _, e := range h.ended {
 			if !e.told {
 				t.Errorf("%s: its broker was not told, and publishes the will", e.key)
@@ -119,6 +120,7 @@ func TestDevicesReturnFromTheStandby(t *testing.T) {
 			t.Errorf("%d devices of 30 have left the standby after 4 s, at 5 per second", n)
 		}
 		h.after(time.Minute, "d", 30)
+		h.wantReason("d-0", "return_from_standby: the device was sent back from the standby to the cluster west")
 	})
 }
 
@@ -198,6 +200,7 @@ func TestDevicesLeaveALostNode(t *testing.T) {
 		pass(2 * time.Second)
 		h.after(5*time.Second, "", h.closed("")+50)
 		h.after(time.Minute, "a", 99)
+		h.wantReason("a-0", "node_lost: the cluster has not listed the node w1 for 3 polls")
 		if h.closed("") != 100 || h.Sessions.Len() != 2 {
 			t.Errorf("%d closed, %d left", h.closed(""), h.Sessions.Len())
 		}

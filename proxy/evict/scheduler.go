@@ -76,10 +76,10 @@ func New(o Options) *Scheduler {
 	home := &returns{view: o.View, bind: o.Bind, sent: map[uint64]sentHome{}}
 	s.policies = []policy{
 		{check: s.requests.checkRequest},
-		{check: checkOrder},
-		{check: s.nodes.checkLost},
-		{check: s.nodes.checkDrained, ready: otherNodeAnswers},
-		{check: home.checkAway, ready: homeIsSteady, closed: home.rememberReturn},
+		{check: checkOrder, explain: explainOrder},
+		{check: s.nodes.checkLost, explain: s.nodes.explainLost},
+		{check: s.nodes.checkDrained, ready: otherNodeAnswers, explain: s.nodes.explainDrained},
+		{check: home.checkAway, ready: homeIsSteady, explain: explainReturn, closed: home.rememberReturn},
 	}
 	return s
 }

@@ -26,8 +26,9 @@ type closings struct {
 	t       *testing.T
 	started time.Time
 
-	mu    sync.Mutex // guards ended and started
-	ended []closedSession
+	mu      sync.Mutex // guards ended and started
+	ended   []closedSession
+	reasons sync.Map // device key → detail and text of its last ending
 }
 
 type closedSession struct {
@@ -43,7 +44,7 @@ func newClosings(t *testing.T) *closings {
 	w.AddCluster("east", 1, tables.Up("e1", "h:3"))
 	c := &closings{Tables: w, t: t, started: time.Now()}
 	c.Scheduler = New(Options{
-		Tables: w.Tables, Sessions: session.NewTable(func(*session.Session, relay.Stats, *session.Ending) {}), Nodes: answeringNodes{},
+		Tables: w.Tables, Sessions: session.NewTable(c.noteReason), Nodes: answeringNodes{},
 		View: func() *route.View { v, _ := route.NextView(nil, w.Topology()); return v },
 		Bind: func(s *session.Session) {
 			w.Write(&fsm.Bind{Bindings: []fsm.Binding{{Key: s.Key, Cluster: s.Place.Cluster, Node: s.Place.Node}}})

@@ -13,6 +13,8 @@ type Ending struct {
 	Will  bool // the broker gets no DISCONNECT and publishes the device's will
 	// Reference names another server for a 5.0 device (§4.11); empty: the device connects to the same address again.
 	Reference string
+	// Detail is a fixed word that is more exact than Cause, and Text says it in a sentence. Both may be empty.
+	Detail, Text string
 }
 
 // NewEnding returns the ending for a close mode other than fsm.CloseNextConnect. 5.0 §3.14.2.1 has the reason codes.
