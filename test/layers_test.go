@@ -59,7 +59,7 @@ var rooms = map[string]room{
 	"node/series":        {nil, "ground floor: numbers over time, whatever they count"},
 	"node/webhook":       {[]string{"proxy", "proxy/connlog", "node/signedhttp"}, "it reports what happened to devices; who else is in the cluster is behind functions"},
 	"node/registry":      {[]string{"fsm", "node/signedhttp", "proxy", "proxy/route"}, "it asks one program about devices and signs as the webhook does; what follows from an answer is decided in proxy"},
-	"node/signedhttp":    {[]string{"proxy/textfile"}, "signed requests, whatever they say"},
+	"node/signedhttp":    {[]string{"node/peer/durable", "proxy/textfile"}, "signed requests, whatever they say"},
 	"node/filewatch":     {nil, "ground floor: it compares files and calls back; what is in them is for others to read"},
 	"cmd/turnout":        {[]string{"node", "api/client", "api/devicelist", "api/yamlfile", "proxy/textfile"}, "the CLI is a client, and reads the files of people; only serve reaches into the product, through node"},
 	"cmd/turnout-bench":  {[]string{"proxy/mqtt"}, "the load generator knows the wire and nothing of what it measures"},

@@ -5,12 +5,11 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"os"
 	"slices"
 	"time"
 
+	"github.com/turnout-mqtt/turnout/node/peer/durable"
 	"github.com/turnout-mqtt/turnout/proxy/textfile"
 )
 
@@ -57,7 +56,7 @@ func readSecret(key, path string) ([]byte, error) {
 	if path == "" {
 		return nil, nil
 	}
-	b, err := readFile(path)
+	b, err := durable.ReadFile(path, maxFileBytes)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", key, err)
 	}
@@ -74,7 +73,7 @@ func readCA(key, path string) (*tls.Config, error) {
 	if path == "" {
 		return t, nil
 	}
-	b, err := readFile(path)
+	b, err := durable.ReadFile(path, maxFileBytes)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", key, err)
 	}
@@ -84,17 +83,4 @@ func readCA(key, path string) (*tls.Config, error) {
 	}
 	t.RootCAs = textfile.Pool(authorities)
 	return t, nil
-}
-
-func readFile(path string) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxFileBytes+1))
-	if err == nil && len(b) > maxFileBytes {
-		err = fmt.Errorf("%s has more than %d bytes", path, maxFileBytes)
-	}
-	return b, err
 }

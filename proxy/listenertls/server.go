@@ -60,9 +60,9 @@ func (s *Server) Reload() error {
 	s.reading.Lock()
 	defer s.reading.Unlock()
 	c := s.baseConfig()
-	pair, err := loadPair(s.cfg.CertFile, s.cfg.KeyFile)
+	pair, err := textfile.LoadKeyPair(s.cfg.CertFile, s.cfg.KeyFile)
 	if err != nil {
-		return err
+		return fmt.Errorf("load cert_file %s with key_file %s: %w", s.cfg.CertFile, s.cfg.KeyFile, err)
 	}
 	c.Certificates = []tls.Certificate{pair}
 	next := &loadedFiles{config: c, chain: []*x509.Certificate{pair.Leaf}}
@@ -111,20 +111,4 @@ func (s *Server) baseConfig() *tls.Config {
 		CurvePreferences:       []tls.CurveID{tls.X25519, tls.CurveP256},
 		SessionTicketsDisabled: true,
 	}
-}
-
-func loadPair(certFile, keyFile string) (tls.Certificate, error) {
-	cert, err := os.ReadFile(certFile)
-	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("load cert_file: %w", err)
-	}
-	key, err := os.ReadFile(keyFile)
-	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("load key_file: %w", err)
-	}
-	pair, err := textfile.KeyPair(cert, key)
-	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("load cert_file %s with key_file %s: %w", certFile, keyFile, err)
-	}
-	return pair, nil
 }
