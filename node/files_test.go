@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/proxy"
 )
@@ -75,4 +76,32 @@ func TestAlarmsAboutFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	soon(t, "the end of the alarm", func() bool { return text("file_reload") == "" })
+}
+
+func TestDamagedManagementCAIsReported(t *testing.T) {
+	t.Parallel()
+	s := &secret{dir: t.TempDir()}
+	ca, _ := selfSigned(t, "brokers")
+	s.write(t, map[string][]byte{"ca.crt": ca})
+	n := newNode(t, testConfig(t))
+	n.look = time.Hour // the test looks itself
+	if err := n.Open(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	defer closeNode(t, n)
+	spec := fsm.DefaultSpec()
+	spec.Driver = fsm.DriverEMQX
+	spec.ManagementURLs, spec.ManagementCA = []string{"https://" + n.Addresses().API}, "file:"+s.path("ca.crt")
+	soon(t, "the cluster", func() bool {
+		_, _ = n.peer.Propose(t.Context(), &fsm.PutCluster{Name: "west", Spec: spec})
+		return n.tables.Topology().Cluster("west") != nil
+	})
+	for i, text := range [][]byte{ca, slices.Concat(ca, ca[:100]), ca} {
+		s.write(t, map[string][]byte{"ca.crt": text})
+		n.files.Look()
+		n.files.Look()
+		if got := several(n.files.Failures()); strings.Contains(got, "cut short") != (i == 1) {
+			t.Errorf("file %d: failures %q", i, got)
+		}
+	}
 }

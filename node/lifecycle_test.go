@@ -147,3 +147,30 @@ func TestCloseWithoutOpen(t *testing.T) {
 	defer leavesNothing(t)()
 	closeNode(t, newNode(t, testConfig(t)))
 }
+
+// TestSuppliedSockets: the configured ports are bound already, and the gateway uses those sockets.
+func TestSuppliedSockets(t *testing.T) {
+	c, r := testConfig(t), prometheus.NewRegistry()
+	sockets := map[string]net.Listener{}
+	for name, address := range map[string]*string{"api": &c.API.Address, "peer": &c.Peer.Address, "listener/mqtt": &c.Listeners[0].Address} {
+		var options net.ListenConfig
+		options.SetMultipathTCP(false)
+		ln, err := options.Listen(t.Context(), "tcp", *address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		sockets[name], *address = ln, ln.Addr().String()
+	}
+	n, err := New(c, Options{Registerer: r, Gatherer: r, Listen: func(_ context.Context, name, _ string, _ *net.ListenConfig) (net.Listener, error) {
+		defer delete(sockets, name)
+		return sockets[name], nil
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer closeNode(t, n)
+	if err := n.Open(t.Context()); err != nil || len(sockets) > 0 {
+		t.Fatalf("%v; unused: %v", err, sockets)
+	}
+	soon(t, "readiness over the supplied socket", func() bool { return len(reasons(t, n)) == 0 })
+}

@@ -161,7 +161,7 @@ func New(c Config, o Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n.files, n.look = filewatch.New(o.Logger, n.api.Files, n.gateway.Files, n.webhook.Files, n.registry.Files), filewatch.Interval
+	n.files, n.look = filewatch.New(o.Logger, n.api.Files, n.gateway.Files, n.webhook.Files, n.registry.Files, guard.CAs.Files(n.tables)), filewatch.Interval
 	return n, nil
 }
 

@@ -199,11 +199,16 @@ func (p *mqttPool) tlsConfig(key mqttKey) (*tls.Config, error) {
 	if !key.secure {
 		return nil, nil
 	}
+	roots, err := p.o.Guard.CAs.Read(key.tls.CA)
+	if err != nil {
+		return nil, err
+	}
+	key.tls.CA = "" // read above
 	config, err := dial.TLSConfig(&key.tls, key.address)
 	if err != nil {
-		return nil, driver.ReferenceError(key.tls.CA, err)
+		return nil, err
 	}
-	config.RootCAs = cmp.Or(config.RootCAs, p.roots)
+	config.RootCAs = cmp.Or(roots, p.roots)
 	return config, nil
 }
 

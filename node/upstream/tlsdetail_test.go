@@ -47,6 +47,7 @@ func TestPrivateManagementCA(t *testing.T) {
 		{"the system's authorities", good, server.URL, "", "unreachable: no TLS connection: the server's certificate is signed by an unknown authority"},
 		{"no certificate", "text", server.URL, "file:" + ca, "no_credential: \"file:" + ca + "\" holds no certificate in PEM form"},
 		{"the right one", good, server.URL, "file:" + ca, ""},
+		{"cut short, so the last good one", good[:100], server.URL, "file:" + ca, ""},
 		{"another name", good, strings.Replace(server.URL, "127.0.0.1", "localhost", 1), "file:" + ca, "unreachable: no TLS connection: the server's certificate is for another host name"},
 		{"no file any more", "", server.URL, "file:" + ca + ".old", "no_credential: \"file:" + ca + ".old\" cannot be read"},
 		{"no TLS there", good, strings.Replace(plain.URL, "http:", "https:", 1), "file:" + ca, "unreachable: no TLS connection: the server does not use TLS on this port"},

@@ -6,7 +6,8 @@ import (
 	"net"
 )
 
-// Func returns the *net.TCPListener named "api", "peer" or "listener/NAME". The caller closes it.
+// Func returns the *net.TCPListener named "api", "peer" or "listener/NAME". The caller closes it. A socket that is
+// already open must have been bound with the same options: device listeners fail on Multipath TCP, the default of Go.
 type Func func(ctx context.Context, name, address string, options *net.ListenConfig) (net.Listener, error)
 
 // Open calls f. If f is nil, it binds a new socket.

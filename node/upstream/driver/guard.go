@@ -64,6 +64,8 @@ var errAllAddresses = errors.New("no address answers")
 // 169.254.169.254) and the metadata services outside of it, fd00:ec2::254 and 100.100.100.200; also when such an IPv4
 // address, or a loopback one, is wrapped in IPv6 (mapped, NAT64 64:ff9b::/96 of RFC 6052, 6to4 2002::/16 of RFC 3056).
 type Guard struct {
+	CAs CACache // for the connections through this guard
+
 	allow  []netip.Prefix
 	lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
 }

@@ -66,7 +66,7 @@ func clientTrusting(g *Guard, roots *x509.CertPool) *http.Client {
 // clientForCA returns the client for a reference to authorities, "" for the system's. It reads the reference anew at
 // each use, so that a replaced authority counts from the next request on.
 func (h *HTTPClient) clientForCA(ref string) (*http.Client, error) {
-	roots, err := ReadCA(ref)
+	roots, err := h.guard.CAs.Read(ref)
 	if err != nil {
 		return nil, err
 	}
