@@ -22,7 +22,14 @@ EPOCH    ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 WAITING := -parallel 8
 # The packages whose tests take longest begin first, so that the others run beside them. Not with the race detector: they would starve each other.
 PACKAGES := ./test ./node/peer ./proxy ./...
+TEST_TAGS := integration,chaos
 APART    := -exec '$(CURDIR)/test/apart'
+
+# Tests that need Kubernetes, chromedp or FUSE are separate modules, so that users of api/client do not inherit those.
+TEST_MODULES := test/deploy test/console test/chaos/host
+MODULES := . $(TEST_MODULES)
+# $(call in-modules,MODULES,COMMAND) runs a command in each module, and stops at the first failure.
+in-modules = for module in $(1); do (cd $$module && $(2)) || exit 1; done
 
 LDFLAGS := -s -w -X main.release=$(VERSION)
 UNIT    := $(DESTDIR)$(PREFIX)/lib/systemd/system/turnout.service
@@ -30,7 +37,7 @@ SHARE   := $(DESTDIR)$(PREFIX)/share
 COMPLETIONS := $(SHARE)/bash-completion/completions/turnout $(SHARE)/zsh/site-functions/_turnout $(SHARE)/fish/vendor_completions.d/turnout.fish
 STATIC  := CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)'
 
-.PHONY: help build manual install uninstall release demo test race test-integration lint fuzz bench compare image image-test chaos chaos-long kubernetes ci clean
+.PHONY: help build manual install uninstall release demo test race test-integration lint tidy check-modules fuzz bench compare image image-test chaos chaos-long kubernetes ci clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-18s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -75,33 +82,41 @@ demo: ## three gateways and two broker clusters in one process; Ctrl-C ends it
 
 test: ## all tests that need nothing but Go
 	CGO_ENABLED=0 $(GO) test -timeout 20m -p 4 $(WAITING) $(APART) $(PACKAGES)
+	$(call in-modules,$(TEST_MODULES),CGO_ENABLED=0 $(GO) test -timeout 20m $(WAITING) $(APART) ./...)
 
 race: ## the same tests with the race detector (needs a C compiler)
-	$(GO) test -race -timeout 30m $(WAITING) $(APART) ./...
+	$(call in-modules,$(MODULES),$(GO) test -race -timeout 30m $(WAITING) $(APART) ./...)
 
 # It builds packages for this machine alone.
 test-integration: TARGETS = linux/$(shell $(GO) env GOARCH)
 test-integration: build release $(HELM) ## real processes: three gateways behind HAProxy before mosquitto, and other people's clients (.ci/run names the packages)
-	$(GO) test -tags integration -count=1 -timeout 20m ./test/integration/... ./test/harness/... ./test/deploy/... ./test/console ./test/chaos/stand
+	$(GO) test -tags integration -count=1 -timeout 20m ./test/integration/... ./test/harness/... ./test/chaos/stand
+	$(call in-modules,test/deploy test/console,$(GO) test -tags integration -count=1 -timeout 20m ./...)
 
 lint: ## gofmt, go vet for Linux and macOS, staticcheck
 	@test -z "$$(gofmt -l .)" || { echo "gofmt would change:"; gofmt -l .; exit 1; }
-	$(GO) vet ./...
-	$(GO) vet -tags integration,chaos ./test/...
-	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 $(GO) vet -trimpath -tags integration ./...
+	$(call in-modules,$(MODULES),$(GO) vet ./...)
+	$(call in-modules,$(MODULES),$(GO) vet -tags $(TEST_TAGS) ./...)
+	$(call in-modules,$(MODULES),CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 $(GO) vet -trimpath -tags integration ./...)
 	CGO_ENABLED=0 GOOS=darwin GOARCH=amd64 $(GO) build -trimpath ./cmd/...
-	$(GO) tool staticcheck ./...
+	staticcheck=$$($(GO) tool -n staticcheck) && $(call in-modules,$(MODULES),"$$staticcheck" ./...)
+
+tidy: ## update go.mod and go.sum of every module
+	$(call in-modules,$(MODULES),$(GO) mod tidy)
+
+check-modules: ## download and verify the dependencies of every module; fails if `make tidy` would change a file
+	$(call in-modules,$(MODULES),$(GO) mod download && $(GO) mod verify && $(GO) mod tidy -diff)
 
 fuzz: ## every fuzz target for FUZZTIME each
-	@for pkg in $$($(GO) list ./...); do \
+	@$(call in-modules,$(MODULES),for pkg in $$($(GO) list ./...); do \
 	  for target in $$($(GO) test -list '^Fuzz' $$pkg | grep '^Fuzz'); do \
 	    echo "== $$pkg $$target"; \
 	    $(GO) test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 20x $$pkg || exit 1; \
 	  done; \
-	done
+	done)
 
 bench: ## every benchmark; BENCH=regexp chooses
-	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...
+	$(call in-modules,$(MODULES),$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...)
 
 compare: build ## the table of docs/benchmarks.md, beside HAProxy: about 20 minutes; COMPARE=quick about 4
 	$(GO) run $(APART) ./test/compare -quick=$(if $(filter quick,$(COMPARE)),true,false)
@@ -120,7 +135,7 @@ image: build ## container image FROM scratch; needs a docker engine, Debian's ca
 image-test: build ## image of what is around gateways in tests; needs a docker engine, Debian's haproxy and mosquitto, no registry
 	rm -rf build/image-test && mkdir -p build/image-test/root
 	install -d -m 1777 build/image-test/root/tmp
-	$(STATIC) -o build/image-test/root/host ./test/chaos/host
+	cd test/chaos/host && $(STATIC) -o '$(CURDIR)/build/image-test/root/host' .
 	install -m 0755 bin/turnout-bench build/image-test/root/turnout-bench
 	@set -e; for name in haproxy mosquitto; do \
 	  program=$$(PATH="$$PATH:/usr/sbin" command -v $$name) || { echo "$$name is not there: install Debian's package"; exit 1; }; \

@@ -116,7 +116,7 @@ func TestBrokenBuilds(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			build(t, binary, "-overlay", overlay, "github.com/turnout-mqtt/turnout/cmd/turnout")
+			build(t, ".", binary, "-overlay", overlay, "github.com/turnout-mqtt/turnout/cmd/turnout")
 			o := schedule.Options{Seed: *seed + 1, Duration: brokenFor, Only: m.faults}
 			report := run(t, o, options(o, gatewayImage(t, binary), around, host))
 			if report == nil {

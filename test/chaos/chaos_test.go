@@ -54,7 +54,7 @@ func TestChaos(t *testing.T) {
 	turnout := *gateway
 	if turnout == "" {
 		binary := filepath.Join(dir, "turnout")
-		build(t, binary, "-overlay", *overlay, "github.com/turnout-mqtt/turnout/cmd/turnout")
+		build(t, ".", binary, "-overlay", *overlay, "github.com/turnout-mqtt/turnout/cmd/turnout")
 		turnout = gatewayImage(t, binary)
 	}
 	around := aroundImage(t)
@@ -117,13 +117,14 @@ func makes(t *testing.T, args ...string) {
 func hostBinary(t *testing.T, dir string) string {
 	t.Helper()
 	host := filepath.Join(dir, "host")
-	build(t, host, "./host")
+	build(t, "host", host)
 	return host
 }
 
-func build(t *testing.T, to string, args ...string) {
+// build compiles a program with the module of the directory dir.
+func build(t *testing.T, dir, to string, args ...string) {
 	t.Helper()
-	cmd := exec.Command("go", append([]string{"build", "-trimpath", "-o", to}, args...)...)
+	cmd := exec.Command("go", append([]string{"build", "-C", dir, "-trimpath", "-o", to}, args...)...)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)

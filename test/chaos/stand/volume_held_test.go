@@ -16,7 +16,7 @@ import (
 func TestVolumeClosesWhileAnotherNamespaceHoldsIt(t *testing.T) {
 	dir := t.TempDir()
 	program := filepath.Join(dir, "host")
-	build := exec.Command("go", "build", "-o", program, "../host")
+	build := exec.Command("go", "build", "-C", "../host", "-o", program)
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build host: %v\n%s", err, out)
 	}
