@@ -93,13 +93,15 @@ test-integration: build release $(HELM) ## real processes: three gateways behind
 	$(GO) test -tags integration -count=1 -timeout 20m ./test/integration/... ./test/harness/... ./test/chaos/stand
 	$(call in-modules,test/deploy test/console,$(GO) test -tags integration -count=1 -timeout 20m ./...)
 
-lint: ## gofmt, go vet for Linux and macOS, staticcheck
+lint: ## gofmt, go vet for Linux and macOS, staticcheck; ESLint, tsc and ShellCheck
+	.ci/lint-scripts
 	@test -z "$$(gofmt -l .)" || { echo "gofmt would change:"; gofmt -l .; exit 1; }
 	$(call in-modules,$(MODULES),$(GO) vet ./...)
 	$(call in-modules,$(MODULES),$(GO) vet -tags $(TEST_TAGS) ./...)
 	$(call in-modules,$(MODULES),CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 $(GO) vet -trimpath -tags integration ./...)
 	CGO_ENABLED=0 GOOS=darwin GOARCH=amd64 $(GO) build -trimpath ./cmd/...
-	staticcheck=$$($(GO) tool -n staticcheck) && $(call in-modules,$(MODULES),"$$staticcheck" ./...)
+	staticcheck=$$($(GO) tool -n staticcheck) && \
+	  $(call in-modules,$(MODULES),"$$staticcheck" ./... && "$$staticcheck" -tags $(TEST_TAGS) ./...)
 
 tidy: ## update go.mod and go.sum of every module
 	$(call in-modules,$(MODULES),$(GO) mod tidy)

@@ -56,6 +56,12 @@ export async function call(method, path, options = {}) {
 }
 
 // send returns the open answer of a request that succeeded.
+/**
+ * @param {string} method
+ * @param {string} path
+ * @param {{query?: object, body?: unknown, text?: BodyInit, type?: string, version?: number, create?: boolean,
+ *   signal?: AbortSignal, headers?: object}} [options]
+ */
 export async function send(method, path, { query, body, text, type, version, create, signal, headers } = {}) {
   const q = new URLSearchParams()
   for (const [name, value] of Object.entries(query || {})) {

@@ -14,6 +14,10 @@ let ids = 0
 //   submit   async function of the values; its error is shown
 //   row      fields stand beside each other where there is room, but a whole one has a line of its own
 //   cancel   called by a second button; without it there is none
+/**
+ * @param {{fields?: object[], action: string, kind?: string, row?: boolean, check?: Function, submit: Function,
+ *   cancel?: Function}} options
+ */
 export function form({ fields = [], action, kind = 'primary', row, check, submit, cancel }) {
   let accepted = '' // values with whose warning the reader is content
   const inputs = fields.map(field)
@@ -105,6 +109,9 @@ function field(f) {
 }
 
 // ask opens a dialog with a form and closes it when submit has succeeded. It takes what form takes, a title and text. Escape closes it too.
+/**
+ * @param {{title: string, text?: unknown} & Parameters<typeof form>[0]} options
+ */
 export function ask({ title, text, ...rest }) {
   show(title, text, close => form({ ...rest, cancel: close, submit: async values => {
     await rest.submit(values)

@@ -24,11 +24,20 @@ export function status(kind, text) {
 }
 
 // button is left out if the user's role does not reach: null is no child. kind: primary, danger or nothing.
+/**
+ * @param {string} text
+ * @param {Function} onclick
+ * @param {{role?: string, kind?: string, label?: string}} [options]
+ */
 export function button(text, onclick, { role = 'read', kind = '', label } = {}) {
   return can(role) ? h('button', { type: 'button', class: kind, onclick, 'aria-label': label }, text) : null
 }
 
 // head begins a page. note stands below the title; actions are buttons.
+/**
+ * @param {string | Node} title
+ * @param {{note?: unknown, actions?: unknown[]}} [options]
+ */
 export function head(title, { note, actions = [] } = {}) {
   return h('header', { class: 'page-head' },
     h('div', h('h1', { tabindex: -1 }, title), note ? h('p', { class: 'muted' }, note) : null),
