@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"iter"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -34,6 +35,9 @@ func fleetEntries(tb testing.TB, from, n int) iter.Seq[[]byte] {
 			c := &Bind{}
 			for ; i < from+n && len(c.Bindings) < 1024; i++ {
 				c.Bindings = append(c.Bindings, Binding{Key: DeviceKey(fleetKey(nil, i)), Cluster: 1, Node: NodeID(1 + i%3)})
+				facts := TenantFacts{Username: fmt.Sprint("user-", i), Source: netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)})}
+				tenant := facts.Tenant(nil)
+				c.Tenants = append(c.Tenants, tenant[:]...)
 			}
 			data, err := Encode(c)
 			if err != nil {

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bytes"
 	"flag"
 	"fmt"
 	"net/netip"
@@ -62,13 +63,17 @@ func BenchmarkDecide(b *testing.B) {
 	nodes := health.NewTracker(time.Now)
 	d.AddCluster("west", 1, tables.Up("w1", "h:1"), tables.Up("w2", "h:2"), tables.Up("w3", "h:3"))
 	d.AddCluster("east", 2, tables.Up("e1", "h:4"), tables.Up("e2", "h:5"), tables.Up("e3", "h:6"))
+	d.Write(&fsm.RaiseFeatures{Level: fsm.LatestFeatures})
+	origin := route.Origin{Listener: "tls", ServerName: "mqtt.example.com", Source: netip.MustParseAddr("10.20.7.9")}
+	placed := fsm.TenantFacts{Listener: origin.Listener, ServerName: origin.ServerName, Source: origin.Source}
+	tenant := placed.Tenant(d.Topology().Settings.Secret)
 	current.complete()
 	devices := *benchDevices / 1000 * 1000
 	count := devices / 9 * 10
 	keys := benchKeys(count)
 	at := func(i int) []byte { return keys[i*benchKeyBytes:][:benchKeyBytes] }
 	for from := 0; from < devices; from += 1000 {
-		cmd := &fsm.Bind{}
+		cmd := &fsm.Bind{Tenants: bytes.Repeat(tenant[:], 1000)}
 		for i := from; i < from+1000; i++ {
 			dec := route.Decide(current.get(), &route.Request{Hash: route.KeyHash(at(i)), Keyed: true}, nodes, 4)
 			cmd.Bindings = append(cmd.Bindings, fsm.Binding{Key: fsm.DeviceKey(at(i)), Cluster: dec.Cluster.ID, Node: dec.Candidates()[0].ID})
@@ -89,7 +94,6 @@ func BenchmarkDecide(b *testing.B) {
 	}
 	id := current.get().Identity
 	buf := make([]byte, 0, fsm.MaxKeyBytes)
-	origin := route.Origin{Listener: "tls", ServerName: "mqtt.example.com", Source: netip.MustParseAddr("10.20.7.9")}
 	for _, kind := range []string{"alone", "beside-writer", "with-rules"} {
 		writing := kind == "beside-writer"
 		if kind == "with-rules" {
@@ -131,10 +135,9 @@ func BenchmarkDecide(b *testing.B) {
 				req := route.Request{Hash: route.KeyHash(key), Keyed: true}
 				req.Device, req.Found = d.Lookup(key)
 				v := current.get()
-				if v.HasRules() {
-					facts.Describe(c, key, route.Certificate{}, origin)
-					req.Facts = facts
-				}
+				facts.Describe(c, key, route.Certificate{}, origin)
+				req.Facts = facts
+				v.FindTenant(&req)
 				dec := route.Decide(v, &req, nodes, 4)
 				if sample {
 					took = append(took, time.Since(start))

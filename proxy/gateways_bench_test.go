@@ -376,13 +376,21 @@ func profile(dir string) error {
 func (g *benchGateway) feed(ctx context.Context, from, to int) error {
 	cluster := g.tables.Topology().Cluster("west")
 	at := Place{Cluster: cluster.ID, Node: cluster.Nodes[0].ID}
+	tenant := new(fsm.TenantFacts).Tenant(nil)
+	for topo := g.tables.Topology(); topo.Features < fsm.FeaturesFourth; {
+		var err error
+		if topo, err = g.tables.WaitTopology(ctx, topo); err != nil {
+			return err
+		}
+	}
 	for i := from; i < to; i++ {
 		for i%256 == 0 && g.writer.depth() > bindingQueue/2 {
 			if !budget.Sleep(ctx, time.Millisecond) {
 				return ctx.Err()
 			}
 		}
-		g.writer.enqueue(fsm.DeviceKey(fmt.Sprintf("plant-%08d-device-m041", i)), at)
+		key := fsm.DeviceKey(fmt.Sprintf("plant-%08d-device-m041", i))
+		g.writer.add(record{fsm.Binding{Key: key, Cluster: at.Cluster, Node: at.Node}, tenant})
 	}
 	for g.writer.depth() > 0 {
 		if !budget.Sleep(ctx, time.Millisecond) {

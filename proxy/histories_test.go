@@ -57,8 +57,8 @@ func speak(c io.Writer, r *rand.Rand, b []byte, written *atomic.Int64) error {
 	return nil
 }
 
-// listen reads in random chunks, with stalls, up to the end or until it has n bytes.
-func listen(c io.Reader, r *rand.Rand, n int) (got []byte, err error) {
+// readInPieces reads in random chunks, with stalls, up to the end or until it has n bytes.
+func readInPieces(c io.Reader, r *rand.Rand, n int) (got []byte, err error) {
 	buf := make([]byte, 64<<10)
 	for err == nil && len(got) < n {
 		k := 0
@@ -188,10 +188,10 @@ func (h *history) whole(byDevice bool) {
 	wg.Go(func() { errs[0] = speak(h.d, h.source(2), h.up, nil) })
 	wg.Go(func() { errs[1] = speak(h.b, h.source(3), h.down, nil) })
 	wg.Go(func() {
-		atBroker, errs[2] = listen(h.b, h.source(4), len(h.all[0])-len(h.heard))
+		atBroker, errs[2] = readInPieces(h.b, h.source(4), len(h.all[0])-len(h.heard))
 		atBroker = append(h.heard, atBroker...)
 	})
-	wg.Go(func() { atDevice, errs[3] = listen(h.d, h.source(5), len(h.down)) })
+	wg.Go(func() { atDevice, errs[3] = readInPieces(h.d, h.source(5), len(h.down)) })
 	wg.Wait()
 	if err := errors.Join(errs[:]...); err != nil || !bytes.Equal(atBroker, h.all[0]) || !bytes.Equal(atDevice, h.all[1]) {
 		h.t.Errorf("%d of %d bytes at the broker, equal so far: %v; %d of %d bytes at the device, equal so far: %v; %v", len(atBroker), len(h.all[0]),
@@ -230,7 +230,7 @@ func (h *history) breaks(byDevice, early bool) {
 	var written atomic.Int64
 	var got []byte
 	var gotErr error
-	wg.Go(func() { got, gotErr = listen(to, h.source(4), 1<<40) })
+	wg.Go(func() { got, gotErr = readInPieces(to, h.source(4), 1<<40) })
 	moment := h.source(6).IntN(len(said))
 	var speaking sync.WaitGroup
 	speaking.Go(func() {
