@@ -43,8 +43,9 @@ type Commander interface {
 type StoredSessions interface {
 	// CanDelete reports whether the driver of a cluster can delete sessions. Only then may DeleteStored be called.
 	CanDelete(c *fsm.Cluster) bool
-	// DeleteStored deletes the session of a client identifier in a cluster. It has no error: the outcome says what happened.
-	DeleteStored(ctx context.Context, c *fsm.Cluster, clientID string) client.StoredSession
+	// DeleteStored deletes the session of a client identifier in a cluster, unless it may be that of another device.
+	// It has no error: the outcome says what happened.
+	DeleteStored(ctx context.Context, c *fsm.Cluster, key fsm.DeviceKey, clientID string) client.StoredSession
 }
 
 // Target is the device that a command is for.

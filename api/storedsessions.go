@@ -31,8 +31,14 @@ func (a *API) deleteStoredSession(ctx context.Context, in *deleteStoredSessionIn
 		return nil, unprocessable("path.cluster", "must be a cluster with the driver emqx; other brokers delete a session when it expires")
 	}
 	conflict := func(detail string) *problem { return newProblem(http.StatusConflict, client.CodeInUse, detail) }
-	if rec, _ := a.tables.Device(key); rec.Cluster == left.ID {
+	rec, _ := a.tables.Device(key)
+	if rec.Cluster == left.ID {
 		return nil, conflict("the device belongs to this cluster, so its session there was not deleted")
+	}
+	for _, other := range rec.Others.All() {
+		if other.Cluster == left.ID {
+			return nil, conflict("another tenant's device with this key belongs to this cluster, so nothing was deleted")
+		}
 	}
 	index := a.tables.Index()
 	live, err := a.sessions.ListSessions(ctx, SessionQuery{Key: key, Limit: maxFound})
@@ -52,7 +58,7 @@ func (a *API) deleteStoredSession(ctx context.Context, in *deleteStoredSessionIn
 	if clientID == "" {
 		return nil, conflict("the device is not connected to its new cluster yet, so its session was not deleted; try again when it is")
 	}
-	res := a.stored.DeleteStored(ctx, left, clientID)
+	res := a.stored.DeleteStored(ctx, left, key, clientID)
 	infoFrom(ctx).outcome = res.Outcome
 	return list(index, res), nil
 }

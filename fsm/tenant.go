@@ -75,6 +75,11 @@ func hashRuleName(name RuleName) uint32 { return max(1, uint32(xxhash.Sum64Strin
 // Known reports whether t describes a connection.
 func (t Tenant) Known() bool { return t[0]&tenantKnown != 0 }
 
+// SameNames reports whether two connections probably had the same client identifier, user name and common name.
+func (t Tenant) SameNames(other Tenant) bool {
+	return t.Known() && other.Known() && t.names() == other.names()
+}
+
 // RuleHash identifies the rule that matched the connection. It is 0 if none did.
 func (t Tenant) RuleHash() uint32 { return binary.BigEndian.Uint32(t[tenantRule:]) }
 

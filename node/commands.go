@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/api"
@@ -24,7 +25,9 @@ type commander struct {
 // Send implements api.Commander. The command goes to where the device is connected. If no gateway has it, the command goes to the device's home, or to
 // the node that the device would connect to first.
 func (c commander) Send(ctx context.Context, to api.Target, cmd api.Command) client.CommandResult {
-	parts := c.parts(to.Key)
+	identity := c.tables.Topology().Settings.Identity
+	fields, fitsIdentity := keyParts(identity, to.Key)
+	parts := upstream.Parts{ClientID: fields.ClientID, Username: fields.Username}
 	presence := c.locate(ctx, &to, &parts)
 	node := to.Node
 	if node.ID == 0 {
@@ -33,7 +36,13 @@ func (c commander) Send(ctx context.Context, to api.Target, cmd api.Command) cli
 		}
 	}
 	expiry := uint32(cmd.Expiry / time.Second)
-	res := c.commander.Send(ctx, upstream.Target{Key: to.Key, Parts: parts, Cluster: to.Cluster, Node: node, Presence: presence},
+	target := upstream.Target{Key: to.Key, Parts: parts, Cluster: to.Cluster, Node: node, Presence: presence}
+	record, _ := c.tables.Device(to.Key)
+	target.Unconfirmed = record.Cluster == 0 && presence != upstream.Connected
+	if fitsIdentity {
+		target.KeySlashes = strings.Count(identity, "/")
+	}
+	res := c.commander.Send(ctx, target,
 		upstream.Command{ID: cmd.ID, Payload: cmd.Payload, QoS: &cmd.QoS, ExpirySeconds: &expiry})
 	return client.CommandResult{ID: cmd.ID, Outcome: string(res.Outcome), Detail: res.Detail, Cluster: string(to.Cluster.Name), Node: string(node.Name)}
 }
@@ -73,15 +82,11 @@ func (c commander) locate(ctx context.Context, to *api.Target, parts *upstream.P
 	return upstream.Connected
 }
 
-// parts returns the fields of CONNECT behind a device key, if the identity template lets them be recovered.
-func (c commander) parts(key fsm.DeviceKey) upstream.Parts {
-	id, err := route.ParseIdentity(c.tables.Topology().Settings.Identity)
+// keyParts returns the fields of CONNECT behind a device key. ok is false if the template cannot have made the key.
+func keyParts(identity string, key fsm.DeviceKey) (p route.Parts, ok bool) {
+	id, err := route.ParseIdentity(identity)
 	if err != nil {
-		return upstream.Parts{}
+		return route.Parts{}, false
 	}
-	p, ok := id.Parts(key)
-	if !ok {
-		return upstream.Parts{}
-	}
-	return upstream.Parts{ClientID: p.ClientID, Username: p.Username}
+	return id.Parts(key)
 }

@@ -1,9 +1,11 @@
 package test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/node"
 	"github.com/turnout-mqtt/turnout/test/harness"
 )
 
@@ -55,4 +57,35 @@ func (w *world) command(id, payload string) client.CommandResult {
 		w.t.Fatal(err)
 	}
 	return r
+}
+
+// TestInventedKeyReachesNoOtherDevice runs under a policy that gives every key a cluster.
+func TestInventedKeyReachesNoOtherDevice(t *testing.T) {
+	t.Parallel()
+	for identity, key := range map[string]string{"{client_id}": "plant/pump", "{username}/{client_id}": "ana/plant%2Fpump"} {
+		w := newWorld(t, 1, func(_ int, c *node.Config) { c.Bootstrap.Identity = identity })
+		w.addSite("west", 1, &client.ChannelSpec{Kind: "emqx", Topic: "to/{key}"})
+		w.policy(client.PolicyPut{Policy: "cluster", Cluster: "west"})
+		filters := []string{"to/" + key, "to/" + key + "/#"}
+		d, err := w.connect(harness.DeviceOptions{ClientID: "plant/pump", Username: "ana", Subscribe: filters})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, invented := range []string{key + "/firmware", key + "/", key + "/#", "+/+"} {
+			if got := w.command(invented, "wrong"); got.Outcome != "rejected" {
+				t.Errorf("%s: %+v", invented, got)
+			}
+		}
+		w.command(key, "right")
+		if m, err := d.Await(w.ctx, func(harness.Message) bool { return true }); err != nil || string(m.Payload) != "right" {
+			t.Errorf("%s first got %q, %v", key, m.Payload, err)
+		}
+		w.assign("hall/7/valve", "west")
+		unrecorded := strings.NewReplacer("{username}", "bob", "{client_id}", "new").Replace(identity)
+		for _, absent := range []string{"hall/7/valve", unrecorded} {
+			if got := w.command(absent, "later"); got.Outcome != "offline" {
+				t.Errorf("%s: %+v", absent, got)
+			}
+		}
+	}
 }

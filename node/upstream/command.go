@@ -26,6 +26,10 @@ type Target struct {
 	Cluster  *fsm.Cluster
 	Node     fsm.Node // the device's node; zero when it has none
 	Presence Presence
+	// Unconfirmed says that the device has neither a record nor a session, so the caller may have invented the key.
+	Unconfirmed bool
+	// KeySlashes is how many slashes in the key come from the identity template.
+	KeySlashes int
 }
 
 // Command is what the cloud wants a device to get.
@@ -250,12 +254,16 @@ func prepare(t Target, cmd Command) (m driver.Message, why string) {
 }
 
 // fillTopic puts the device into the template. Text of the device must not turn the topic into a filter, nor move it into
-// the name space behind '$' that brokers keep for themselves (MQTT 5.0 §4.7).
+// the name space behind '$' that brokers keep for themselves (MQTT 5.0 §4.7). Only a real device may add levels:
+// the invented key "meter-1/firmware" would publish among the topics of meter-1.
 func fillTopic(template string, t Target) (topic, why string) {
-	values := []struct{ placeholder, value, name string }{
-		{"{key}", string(t.Key), "the device key"},
-		{"{client_id}", t.Parts.ClientID, "the client identifier"},
-		{"{username}", t.Parts.Username, "the user name"},
+	values := []struct {
+		placeholder, value, name string
+		slashes                  int
+	}{
+		{"{key}", string(t.Key), "the device key", t.KeySlashes},
+		{"{client_id}", t.Parts.ClientID, "the client identifier", 0},
+		{"{username}", t.Parts.Username, "the user name", 0},
 	}
 	pairs := make([]string, 0, 2*len(values))
 	for _, v := range values {
@@ -268,6 +276,8 @@ func fillTopic(template string, t Target) (topic, why string) {
 			return "", v.name + " is part of the topic and not known"
 		case strings.ContainsAny(v.value, "+#\x00") || !utf8.ValidString(v.value):
 			return "", v.name + " cannot be part of a topic name"
+		case t.Unconfirmed && strings.Count(v.value, "/") > v.slashes:
+			return "", v.name + " adds topic levels, and no such device is recorded or connected; assign it first"
 		}
 	}
 	topic = strings.NewReplacer(pairs...).Replace(template)

@@ -38,12 +38,14 @@ type ClientLookup interface {
 
 // SessionDeleter is a driver that can delete a session with its subscriptions and queued messages.
 type SessionDeleter interface {
+	ClientLookup // to find out first whose session it is
 	DeleteSession(ctx context.Context, clientID string) (existed bool, err error)
 }
 
 // Client is a session as the broker knows it.
 type Client struct {
 	Connected bool
+	Username  string // empty: none
 }
 
 // Member is a node as its cluster's management side lists it.

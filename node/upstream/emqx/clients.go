@@ -18,12 +18,13 @@ func (d restAPI) Client(ctx context.Context, clientID string) (*driver.Client, e
 		return nil, err
 	}
 	var reply struct {
-		Connected *bool `json:"connected"`
+		Connected *bool  `json:"connected"`
+		Username  string `json:"username"`
 	}
 	if json.Unmarshal(body, &reply) != nil || reply.Connected == nil {
 		return nil, driver.BadAnswer("the answer does not describe a client")
 	}
-	return &driver.Client{Connected: *reply.Connected}, nil
+	return &driver.Client{Connected: *reply.Connected, Username: reply.Username}, nil
 }
 
 // Subscriptions implements driver.ClientLookup.
