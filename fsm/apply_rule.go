@@ -150,6 +150,7 @@ func checkRuleTarget(topo *Topology, old, r *Rule, prefix string) error {
 func (t *Tables) setRules(index uint64, topo *Topology, rules []Rule) {
 	next := topo.edit(index)
 	next.Rules = &Rules{Items: rules, Version: index}
+	next.indexRules()
 	t.topo.Store(next)
 }
 

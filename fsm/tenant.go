@@ -96,14 +96,17 @@ func (t Tenant) Updates(old Tenant) bool {
 
 // RuleOf returns the rule that matched a tenant's connection. It is nil if none did, or if the rule is gone.
 func (t *Topology) RuleOf(tenant Tenant) *Rule {
-	if hash := tenant.RuleHash(); hash != 0 {
-		for i := range t.Rules.List() {
-			if r := &t.Rules.Items[i]; hashRuleName(r.Name) == hash {
-				return r
-			}
-		}
+	if i, ok := t.ruleByHash[tenant.RuleHash()]; ok {
+		return &t.Rules.Items[i]
 	}
 	return nil
+}
+
+func (t *Topology) indexRules() {
+	t.ruleByHash = make(map[uint32]int, len(t.Rules.Items))
+	for i := range t.Rules.Items {
+		t.ruleByHash[hashRuleName(t.Rules.Items[i].Name)] = i
+	}
 }
 
 // Separates reports whether today's rules tell two connections with one device key apart: their rules have different

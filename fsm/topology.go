@@ -20,7 +20,8 @@ type Topology struct {
 	Gateways []Gateway
 	Rules    *Rules // nil until the first rule was written
 
-	expired     uint32 // bindings that expired on Day
+	expired     uint32         // bindings that expired on Day
+	ruleByHash  map[uint32]int // Tenant.RuleHash → position in Rules
 	lastCluster ClusterID
 	lastNode    NodeID
 	byID        map[ClusterID]*Cluster
@@ -187,6 +188,7 @@ func readTopology(next func(v any) error) (*Topology, error) {
 		if len(t.Rules.Items) > MaxRules {
 			return nil, NewError(CodeInvalid, "", "snapshot holds more routing rules than there can be")
 		}
+		t.indexRules()
 	}
 	return t, nil
 }

@@ -93,6 +93,7 @@ var endTexts = map[relay.Cause]string{
 	relay.CauseDeviceReset:   "the connection to the device broke",
 	relay.CauseUpstreamReset: "the connection to the broker broke",
 	relay.CauseShutdown:      "the gateway stopped",
+	relay.CauseMoved:         "the gateway ended the session", // package evict replaces this with its reason
 	relay.CauseClosed:        "an operator closed the session",
 	relay.CauseDrained:       "the gateway was drained",
 	relay.CauseDuplicate:     "the device connected again at another node",
