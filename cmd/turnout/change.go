@@ -110,11 +110,16 @@ var usualSettings = map[string]string{
 	"remove_after": "12", "ring.algorithm": "1", "ring.partitions": "4093", "ring.replication": "40", "ring.load_percent": "125",
 }
 
+// isUsual reports whether a setting has its default. The default ring depends on when the cluster was added.
+func isUsual(name, value string) bool {
+	return value != "" && value == usualSettings[name] || name == "ring.algorithm" && value == "2"
+}
+
 // changedValues writes old and new values in one line.
 func changedValues(c *client.Change) string {
 	var parts []string
 	for _, v := range c.Values {
-		if usual := usualSettings[v.Name]; usual != "" && (c.Operation == "add cluster" && v.New == usual || c.Operation == "remove cluster" && v.Old == usual) {
+		if c.Operation == "add cluster" && isUsual(v.Name, v.New) || c.Operation == "remove cluster" && isUsual(v.Name, v.Old) {
 			continue
 		}
 		text := v.New
