@@ -13,7 +13,6 @@ import (
 	"runtime"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -48,12 +47,6 @@ func TestMain(m *testing.M) {
 }
 
 var eventually = await.True // waits for a condition
-
-// pass lets time pass on the virtual clock of testing/synctest, until everybody has come to rest.
-func pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
-}
 
 func discardLog() *slog.Logger { return slog.New(slog.DiscardHandler) }
 

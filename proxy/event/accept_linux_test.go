@@ -70,7 +70,7 @@ func TestAcceptPausesWithoutDescriptors(t *testing.T) {
 func TestLoopsShareConnections(t *testing.T) {
 	onEach(t, func(t *testing.T, g *Group) {
 		var accepted atomic.Int64
-		_, addr := listen(t, g, ListenOptions{}, func(c *Conn) {
+		_, addr := listenLocal(t, g, ListenOptions{}, func(c *Conn) {
 			accepted.Add(1)
 			c.SetHandler(handler(echo))
 		})
@@ -89,7 +89,7 @@ func TestLoopsShareConnections(t *testing.T) {
 // TestLoopThatStandsStill accepts many while one of the loops does nothing: what it was given already counts, so it is not given everything.
 func TestLoopThatStandsStill(t *testing.T) {
 	onEach(t, func(t *testing.T, g *Group) {
-		_, addr := listen(t, g, ListenOptions{}, func(c *Conn) { c.SetHandler(handler(echo)) })
+		_, addr := listenLocal(t, g, ListenOptions{}, func(c *Conn) { c.SetHandler(handler(echo)) })
 		stands, goOn := make(chan struct{}), make(chan struct{})
 		t.Cleanup(sync.OnceFunc(func() { close(goOn) }))
 		g.Loops()[0].Post(func() { close(stands); <-goOn })
@@ -132,7 +132,7 @@ func testOptions(t *testing.T, timeout time.Duration, k keepAlive) {
 	}
 	defer g.Close()
 	conns := make(chan *Conn, 2)
-	_, addr := listen(t, g, ListenOptions{}, func(c *Conn) { conns <- c })
+	_, addr := listenLocal(t, g, ListenOptions{}, func(c *Conn) { conns <- c })
 	to := dial(t, addr).RemoteAddr().(*net.TCPAddr).AddrPort()
 	l := g.Loops()[0]
 	on(t, l, func() {
@@ -180,7 +180,7 @@ func TestSilenceIsAllowed(t *testing.T) {
 			}
 			defer g.Close()
 			conns := make(chan *Conn, 1)
-			_, addr := listen(t, g, ListenOptions{}, func(c *Conn) { conns <- c })
+			_, addr := listenLocal(t, g, ListenOptions{}, func(c *Conn) { conns <- c })
 			dial(t, addr)
 			c := wait(t, conns, "a connection")
 			on(t, g.Loops()[0], func() { c.AllowSilence(silence) })

@@ -19,7 +19,7 @@ func TestEcho(t *testing.T) {
 	for _, deferred := range []bool{false, true} {
 		onEach(t, func(t *testing.T, g *Group) {
 			remote := make(chan netip.AddrPort, 1)
-			_, addr := listen(t, g, ListenOptions{DeferAccept: deferred}, func(c *Conn) {
+			_, addr := listenLocal(t, g, ListenOptions{DeferAccept: deferred}, func(c *Conn) {
 				if a := c.RemoteAddr(); a.IsValid() {
 					remote <- a
 				}
@@ -141,7 +141,7 @@ func TestNobodyReads(t *testing.T) {
 	onEach(t, func(t *testing.T, g *Group) {
 		const size = 16 << 20
 		held, events := make(chan int, 1), make(chan Events, 64)
-		_, addr := listen(t, g, ListenOptions{}, func(c *Conn) {
+		_, addr := listenLocal(t, g, ListenOptions{}, func(c *Conn) {
 			if err := c.Write(make([]byte, size)); err != nil {
 				t.Error(err)
 			}
@@ -177,7 +177,7 @@ func TestNobodyReads(t *testing.T) {
 func TestResumeTakesTurns(t *testing.T) {
 	onEach(t, func(t *testing.T, g *Group) {
 		got, calls := make(chan string, 1), 0
-		_, addr := listen(t, g, ListenOptions{}, func(c *Conn) {
+		_, addr := listenLocal(t, g, ListenOptions{}, func(c *Conn) {
 			var b []byte
 			c.Unread([]byte("read"))
 			c.Unread([]byte("un"))
@@ -211,7 +211,7 @@ func TestSetHandlerLooksAgain(t *testing.T) {
 	onEach(t, func(t *testing.T, g *Group) {
 		var first *Conn
 		came, got := make(chan *Conn, 1), make(chan Events, 4)
-		_, addr := listen(t, g, ListenOptions{}, func(c *Conn) {
+		_, addr := listenLocal(t, g, ListenOptions{}, func(c *Conn) {
 			first = c
 			c.SetHandler(handler(func(c *Conn, ev Events) {
 				if ev&Readable != 0 {
@@ -237,7 +237,7 @@ func TestSetHandlerLooksAgain(t *testing.T) {
 func TestResets(t *testing.T) {
 	onEach(t, func(t *testing.T, g *Group) {
 		errs := make(chan error, 2)
-		_, addr := listen(t, g, ListenOptions{}, func(c *Conn) {
+		_, addr := listenLocal(t, g, ListenOptions{}, func(c *Conn) {
 			c.SetHandler(handler(func(c *Conn, ev Events) {
 				n, err := c.Read(c.Loop().Buffer())
 				switch {
@@ -278,7 +278,7 @@ func TestResets(t *testing.T) {
 // TestCloseSendsWhatWasWritten closes right behind a write: the peer gets the bytes, then the end.
 func TestCloseSendsWhatWasWritten(t *testing.T) {
 	onEach(t, func(t *testing.T, g *Group) {
-		_, addr := listen(t, g, ListenOptions{}, func(c *Conn) {
+		_, addr := listenLocal(t, g, ListenOptions{}, func(c *Conn) {
 			if err := c.Write([]byte("goodbye")); err != nil {
 				t.Error(err)
 			}
@@ -296,7 +296,7 @@ func TestCloseSendsWhatWasWritten(t *testing.T) {
 func TestClosedConnection(t *testing.T) {
 	onEach(t, func(t *testing.T, g *Group) {
 		done := make(chan struct{})
-		_, addr := listen(t, g, ListenOptions{}, func(c *Conn) {
+		_, addr := listenLocal(t, g, ListenOptions{}, func(c *Conn) {
 			defer close(done)
 			c.SetHandler(handler(func(*Conn, Events) { t.Error("called after Close") }))
 			c.Close()
@@ -321,7 +321,7 @@ func TestClosedConnection(t *testing.T) {
 func TestStaleEvents(t *testing.T) {
 	t.Parallel()
 	onEach(t, func(t *testing.T, g *Group) {
-		_, addr := listen(t, g, ListenOptions{}, func(c *Conn) {
+		_, addr := listenLocal(t, g, ListenOptions{}, func(c *Conn) {
 			c.SetHandler(handler(func(c *Conn, ev Events) {
 				echo(c, ev)
 			}))
@@ -380,8 +380,8 @@ func TestCloseDuringEverything(t *testing.T) {
 	for round := range 6 {
 		onEach(t, func(t *testing.T, g *Group) {
 			config := serverConfig(t)
-			_, plain := listen(t, g, ListenOptions{}, func(c *Conn) { c.SetHandler(handler(echo)) })
-			_, secure := listen(t, g, ListenOptions{}, func(c *Conn) {
+			_, plain := listenLocal(t, g, ListenOptions{}, func(c *Conn) { c.SetHandler(handler(echo)) })
+			_, secure := listenLocal(t, g, ListenOptions{}, func(c *Conn) {
 				c.StartTLS(config, true, time.Now().Add(patience), func(_ *tls.ConnectionState, err error) {
 					if c.SetHandler(handler(echo)); err != nil {
 						c.Close()

@@ -36,7 +36,7 @@ func listenTLS(t *testing.T, g *Group, patience time.Duration, outcomes chan out
 			c.SetHandler(handler(echo))
 		})
 	}
-	_, addr := listen(t, g, ListenOptions{}, func(c *Conn) {
+	_, addr := listenLocal(t, g, ListenOptions{}, func(c *Conn) {
 		if !unread {
 			secure(c)
 			return
@@ -381,7 +381,7 @@ func TestCloseDuringHandshake(t *testing.T) {
 		g.servers.oustAfter(0)
 		config := serverConfig(t)
 		conns := make(chan *Conn, 1)
-		_, addr := listen(t, g, ListenOptions{}, func(c *Conn) {
+		_, addr := listenLocal(t, g, ListenOptions{}, func(c *Conn) {
 			c.StartTLS(config, true, time.Now().Add(patience), func(*tls.ConnectionState, error) { t.Error("done after Close") })
 			conns <- c
 		})

@@ -81,7 +81,7 @@ func TestTinyRecordsTakeTurns(t *testing.T) {
 		config := serverConfig(t)
 		var came, seen, most int // of the loop alone
 		done := make(chan struct{})
-		_, beside := listen(t, g, ListenOptions{}, func(c *Conn) {
+		_, beside := listenLocal(t, g, ListenOptions{}, func(c *Conn) {
 			c.SetHandler(handler(func(c *Conn, _ Events) {
 				most, seen = max(most, came-seen), came
 				if came < records {
@@ -118,7 +118,7 @@ func TestTinyRecordsTakeTurns(t *testing.T) {
 // serveTLS accepts connections, whose handler is h behind the handshake, and returns the address.
 func serveTLS(t *testing.T, g *Group, config *tls.Config, h func(*Conn, Events)) string {
 	t.Helper()
-	_, addr := listen(t, g, ListenOptions{}, func(c *Conn) {
+	_, addr := listenLocal(t, g, ListenOptions{}, func(c *Conn) {
 		c.StartTLS(config, true, time.Now().Add(patience), func(_ *tls.ConnectionState, err error) {
 			if err != nil {
 				t.Error(err)

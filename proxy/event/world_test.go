@@ -69,7 +69,7 @@ func wait[T any](t testing.TB, c <-chan T, what string) (v T) {
 
 var eventually = await.True // waits for a condition
 
-func listen(t testing.TB, g *Group, o ListenOptions, accept func(*Conn)) (*Listener, string) {
+func listenLocal(t testing.TB, g *Group, o ListenOptions, accept func(*Conn)) (*Listener, string) {
 	t.Helper()
 	ln, err := g.Listen(context.Background(), "127.0.0.1:0", o, accept, func(err error, _ time.Duration) { t.Error(err) })
 	if err != nil {
