@@ -41,11 +41,15 @@ type Commander interface {
 
 // StoredSessions deletes sessions that brokers keep for clients which are not connected.
 type StoredSessions interface {
-	// CanDelete reports whether the driver of a cluster can delete sessions. Only then may DeleteStored be called.
-	CanDelete(c *fsm.Cluster) bool
 	// DeleteStored deletes the session of a client identifier in a cluster, unless it may be that of another device.
 	// It has no error: the outcome says what happened.
-	DeleteStored(ctx context.Context, c *fsm.Cluster, key fsm.DeviceKey, clientID string) client.StoredSession
+	DeleteStored(ctx context.Context, c *fsm.Cluster, clientID string) client.StoredSession
+}
+
+// DeviceStoredSessions is a StoredSessions that knows what drivers can do, and which sessions are those of a device.
+type DeviceStoredSessions interface {
+	// ForDevice returns a StoredSessions that deletes only sessions of this device, nil if the driver cannot delete any.
+	ForDevice(c *fsm.Cluster, key fsm.DeviceKey) StoredSessions
 }
 
 // Target is the device that a command is for.

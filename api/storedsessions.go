@@ -27,7 +27,11 @@ func (a *API) deleteStoredSession(ctx context.Context, in *deleteStoredSessionIn
 	if p != nil {
 		return nil, p
 	}
-	if a.stored == nil || !a.stored.CanDelete(left) {
+	stored := a.stored
+	if all, ok := stored.(DeviceStoredSessions); ok {
+		stored = all.ForDevice(left, key)
+	}
+	if stored == nil {
 		return nil, unprocessable("path.cluster", "must be a cluster with the driver emqx; other brokers delete a session when it expires")
 	}
 	conflict := func(detail string) *problem { return newProblem(http.StatusConflict, client.CodeInUse, detail) }
@@ -58,7 +62,7 @@ func (a *API) deleteStoredSession(ctx context.Context, in *deleteStoredSessionIn
 	if clientID == "" {
 		return nil, conflict("the device is not connected to its new cluster yet, so its session was not deleted; try again when it is")
 	}
-	res := a.stored.DeleteStored(ctx, left, key, clientID)
+	res := stored.DeleteStored(ctx, left, clientID)
 	infoFrom(ctx).outcome = res.Outcome
 	return list(index, res), nil
 }

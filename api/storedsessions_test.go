@@ -12,9 +12,14 @@ import (
 // storedSessions notes what is deleted.
 type storedSessions struct{ deleted []string }
 
-func (*storedSessions) CanDelete(c *fsm.Cluster) bool { return c.Spec.Driver == fsm.DriverEMQX }
+func (s *storedSessions) ForDevice(c *fsm.Cluster, _ fsm.DeviceKey) api.StoredSessions {
+	if c.Spec.Driver != fsm.DriverEMQX {
+		return nil
+	}
+	return s
+}
 
-func (s *storedSessions) DeleteStored(_ context.Context, c *fsm.Cluster, _ fsm.DeviceKey, clientID string) client.StoredSession {
+func (s *storedSessions) DeleteStored(_ context.Context, c *fsm.Cluster, clientID string) client.StoredSession {
 	s.deleted = append(s.deleted, string(c.Name)+"/"+clientID)
 	return client.StoredSession{Cluster: string(c.Name), ClientID: clientID, Outcome: client.StoredSessionDeleted}
 }

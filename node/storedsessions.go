@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/fleet"
@@ -20,19 +21,22 @@ type storedSessions struct {
 	commander *upstream.Commander
 	tables    *fsm.Tables
 	fleet     *fleet.Fleet
+	key       fsm.DeviceKey // set by ForDevice
 }
 
-// CanDelete implements api.StoredSessions.
-func (s storedSessions) CanDelete(cluster *fsm.Cluster) bool {
-	return s.commander.SessionDeleter(cluster) != nil
+// ForDevice implements api.DeviceStoredSessions.
+func (s storedSessions) ForDevice(cluster *fsm.Cluster, key fsm.DeviceKey) api.StoredSessions {
+	if s.commander.SessionDeleter(cluster) == nil {
+		return nil
+	}
+	s.key = key
+	return s
 }
 
 // DeleteStored implements api.StoredSessions.
-func (s storedSessions) DeleteStored(
-	ctx context.Context, cluster *fsm.Cluster, key fsm.DeviceKey, clientID string,
-) client.StoredSession {
+func (s storedSessions) DeleteStored(ctx context.Context, cluster *fsm.Cluster, clientID string) client.StoredSession {
 	res := client.StoredSession{Cluster: string(cluster.Name), ClientID: clientID, Outcome: client.StoredSessionNone}
-	switch existed, err := s.deleteIfOwn(ctx, cluster, key, clientID); {
+	switch existed, err := s.deleteIfOwn(ctx, cluster, s.key, clientID); {
 	case err != nil:
 		res.Outcome, res.Detail = client.StoredSessionFailed, err.Error()
 	case existed:

@@ -14,12 +14,18 @@ import (
 // Registry is the operator's registry of devices. Under the policy ask it says where unknown devices belong. Event loops call Known and Ask, so these must
 // not wait.
 type Registry interface {
-	// Known returns an answer that the registry gave lately to the same question.
-	Known(Question) (Answer, bool)
-	// Recall is Known for explanations, where empty fields match anything. Conflicting answers count as none.
-	Recall(Question) Answer
+	// Known returns an answer that the registry gave lately. It is not called for an [AnswerCache].
+	Known(fsm.Policy, fsm.DeviceKey) (Answer, bool)
 	// Ask has the registry asked. done is called at most once, on any goroutine. After the deadline of the question it may never be called.
 	Ask(q Question, done func(Answer))
+}
+
+// AnswerCache is a Registry whose answers may depend on more than the device key.
+type AnswerCache interface {
+	// Cached returns an answer that the registry gave lately to the same question.
+	Cached(Question) (Answer, bool)
+	// Recall is Cached for explanations, where empty fields match anything. Conflicting answers count as none.
+	Recall(Question) Answer
 }
 
 // Question is what the registry learns of a device. Texts are as the device sent them, cut to maxShownID bytes.
@@ -54,7 +60,12 @@ func (p *pendingConn) choose(v *route.View, req *route.Request, key []byte, c *m
 			CommonName: p.tls.CommonName, ServerName: shown([]byte(from.ServerName)), Listener: from.Listener,
 			Source: from.Source, Protocol: p.version,
 		}
-		if p.answer, p.asked = g.registry.Known(q); !p.asked {
+		if cache, ok := g.registry.(AnswerCache); ok {
+			p.answer, p.asked = cache.Cached(q)
+		} else {
+			p.answer, p.asked = g.registry.Known(policy, q.Key)
+		}
+		if !p.asked {
 			p.askRegistry(q)
 			return false
 		}
@@ -112,7 +123,11 @@ func (g *Gateway) explainChoice(v *route.View, key fsm.DeviceKey, req *route.Req
 		if c := ask.Connect; c != nil {
 			q.ClientID, q.Username, q.CommonName = c.ClientID, *cmp.Or(c.Username, none), c.Certificate.CommonName
 		}
-		a = g.registry.Recall(q)
+		if cache, ok := g.registry.(AnswerCache); ok {
+			a = cache.Recall(q)
+		} else {
+			a, _ = g.registry.Known(q.Policy, key)
+		}
 	}
 	return g.choose(v, req, a)
 }

@@ -21,10 +21,7 @@ type scriptedRegistry struct {
 }
 
 // Known implements Registry.
-func (r *scriptedRegistry) Known(Question) (Answer, bool) { return Answer{}, false }
-
-// Recall implements Registry.
-func (r *scriptedRegistry) Recall(Question) Answer { return Answer{} }
+func (r *scriptedRegistry) Known(fsm.Policy, fsm.DeviceKey) (Answer, bool) { return Answer{}, false }
 
 // Ask implements Registry.
 func (r *scriptedRegistry) Ask(q Question, done func(Answer)) {

@@ -170,7 +170,7 @@ func (p *Peer) open(ctx context.Context) error {
 	if err := os.RemoveAll(p.path(fileSpool)); err != nil {
 		return fmt.Errorf("remove spool: %w", err)
 	}
-	listener, err := link.Listen(ctx, p.opts.Listen, p.config.Address)
+	listener, err := link.ListenWith(ctx, p.opts.Listen, p.config.Address)
 	if err != nil {
 		return err
 	}

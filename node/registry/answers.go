@@ -3,6 +3,7 @@ package registry
 import (
 	"time"
 
+	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy"
 	"github.com/turnout-mqtt/turnout/proxy/route"
 )
@@ -63,8 +64,16 @@ func (k *answers) get(now time.Time, key questionKey) (proxy.Answer, bool) {
 	return a.Answer, ok && now.Before(a.until)
 }
 
+var _ proxy.AnswerCache = (*Registry)(nil)
+
 // Known implements proxy.Registry.
-func (r *Registry) Known(q proxy.Question) (proxy.Answer, bool) {
+func (r *Registry) Known(p fsm.Policy, key fsm.DeviceKey) (proxy.Answer, bool) {
+	a := r.Recall(proxy.Question{Policy: p, Key: key})
+	return a, a != proxy.Answer{}
+}
+
+// Cached implements proxy.AnswerCache.
+func (r *Registry) Cached(q proxy.Question) (proxy.Answer, bool) {
 	key := r.keyOf(&q)
 	r.mu.Lock()
 	a, ok := r.known.get(time.Now(), key)
@@ -75,7 +84,7 @@ func (r *Registry) Known(q proxy.Question) (proxy.Answer, bool) {
 	return a, true
 }
 
-// Recall implements proxy.Registry. It scans the cache, which is good enough for an operator's request.
+// Recall implements proxy.AnswerCache. It scans the cache, which is good enough for an operator's request.
 func (r *Registry) Recall(q proxy.Question) (found proxy.Answer) {
 	want, now := r.keyOf(&q), time.Now()
 	fits := func(want, have string) bool { return want == "" || want == have }

@@ -124,7 +124,7 @@ func TestAnswers(t *testing.T) {
 			t.Errorf("%s: answer %+v, want %+v", key, got, want.answer)
 		}
 		q := w.question(key)
-		got, kept := w.Known(q)
+		got, kept := w.Cached(q)
 		if kept != want.kept || kept && got != want.answer {
 			t.Errorf("%s: known %v, %+v", key, kept, got)
 		}
@@ -132,7 +132,7 @@ func TestAnswers(t *testing.T) {
 			t.Errorf("%s: recalled %+v", key, got)
 		}
 		q.Policy.URL += "/other"
-		if _, known := w.Known(q); known {
+		if _, known := w.Cached(q); known {
 			t.Errorf("%s: another registry is taken to have said this", key)
 		}
 	}
@@ -300,7 +300,7 @@ func TestAnswersBelongToTheirQuestion(t *testing.T) {
 			t.Errorf("%s: answers %+v and %+v", name, refused, placed)
 		}
 		for q, want := range map[*proxy.Question]proxy.Answer{&own: placed, &other: refused} {
-			if got, _ := w.Known(*q); got != want {
+			if got, _ := w.Cached(*q); got != want {
 				t.Errorf("%s: cached %+v, want %+v", name, got, want)
 			}
 		}

@@ -28,8 +28,8 @@ type loadedFiles struct {
 func (s *Sender) Reload() error {
 	s.reloading.Lock()
 	defer s.reloading.Unlock()
-	secret, err := readSecret(s.Section+".secret_file", s.SecretFile)
-	ca, caErr := readCA(s.Section+".ca_file", s.CAFile)
+	secret, err := ReadSecret(s.Section+".secret_file", s.SecretFile)
+	ca, caErr := ReadCA(s.Section+".ca_file", s.CAFile)
 	if err := errors.Join(err, caErr); err != nil {
 		return err
 	}
@@ -51,8 +51,8 @@ func (s *Sender) Files(each func(what string, reload func() error, paths ...stri
 	}
 }
 
-// readSecret reads the key of signatures. The error names the configuration key that has the path.
-func readSecret(key, path string) ([]byte, error) {
+// ReadSecret reads the key of signatures. The error names the configuration key that has the path.
+func ReadSecret(key, path string) ([]byte, error) {
 	if path == "" {
 		return nil, nil
 	}
@@ -66,9 +66,9 @@ func readSecret(key, path string) ([]byte, error) {
 	return b, nil
 }
 
-// readCA returns a configuration that trusts the authorities in a file, or those of the system without a path. The
+// ReadCA returns a configuration that trusts the authorities in a file, or those of the system without a path. The
 // error names the configuration key.
-func readCA(key, path string) (*tls.Config, error) {
+func ReadCA(key, path string) (*tls.Config, error) {
 	t := &tls.Config{MinVersion: tls.VersionTLS12}
 	if path == "" {
 		return t, nil

@@ -52,15 +52,10 @@ func (s *Sender) Post(ctx context.Context, address, id string, body []byte) (Res
 	if err != nil {
 		return Response{}, errors.New("the request cannot be made")
 	}
-	files, now := s.current.Load(), strconv.FormatInt(time.Now().Unix(), 10)
-	mac := hmac.New(sha256.New, files.secret)
-	mac.Write([]byte(id + "." + now + "."))
-	mac.Write(body)
+	files := s.current.Load()
 	maps.Copy(r.Header, s.Header)
 	r.Header.Set("User-Agent", "turnout")
-	r.Header.Set("Webhook-Id", id)
-	r.Header.Set("Webhook-Timestamp", now)
-	r.Header.Set("Webhook-Signature", "v1,"+base64.StdEncoding.EncodeToString(mac.Sum(nil)))
+	Sign(r.Header, files.secret, id, time.Now(), body)
 	// With this key net/http retries if the server has closed an idle connection. A nil value is not sent.
 	r.Header["Idempotency-Key"] = nil
 	resp, err := files.transport.RoundTrip(r)
@@ -74,3 +69,14 @@ func (s *Sender) Post(ctx context.Context, address, id string, body []byte) (Res
 
 // CloseIdleConnections closes the connections that carry no request.
 func (s *Sender) CloseIdleConnections() { s.current.Load().transport.CloseIdleConnections() }
+
+// Sign adds the headers of Standard Webhooks to a request with this body.
+func Sign(h http.Header, secret []byte, id string, now time.Time, body []byte) {
+	at := strconv.FormatInt(now.Unix(), 10)
+	mac := hmac.New(sha256.New, secret)
+	mac.Write([]byte(id + "." + at + "."))
+	mac.Write(body)
+	h.Set("Webhook-Id", id)
+	h.Set("Webhook-Timestamp", at)
+	h.Set("Webhook-Signature", "v1,"+base64.StdEncoding.EncodeToString(mac.Sum(nil)))
+}

@@ -54,7 +54,7 @@ type testLink struct {
 // openLink opens gateway B of cluster A. change may be nil.
 func openLink(t *testing.T, change func(*Config)) *testLink {
 	t.Helper()
-	listener, err := Listen(t.Context(), nil, "127.0.0.1:0")
+	listener, err := Listen(t.Context(), "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}

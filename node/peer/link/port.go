@@ -72,7 +72,12 @@ func (c *peerConn) Close() error {
 }
 
 // Listen listens on the address of a port.
-func Listen(ctx context.Context, sockets listen.Func, address string) (net.Listener, error) {
+func Listen(ctx context.Context, address string) (net.Listener, error) {
+	return ListenWith(ctx, nil, address)
+}
+
+// ListenWith is Listen with a socket that the caller supplies.
+func ListenWith(ctx context.Context, sockets listen.Func, address string) (net.Listener, error) {
 	l, err := sockets.Open(ctx, "peer", address, &net.ListenConfig{KeepAliveConfig: keepAlive, Control: socketOptions})
 	if err != nil {
 		return nil, fmt.Errorf("listen peer: %w", err)
