@@ -26,7 +26,7 @@ TEST_TAGS := integration,chaos
 APART    := -exec '$(CURDIR)/test/apart'
 
 # Tests that need Kubernetes, chromedp or FUSE are separate modules, so that users of api/client do not inherit those.
-TEST_MODULES := test/deploy test/console test/chaos/host
+TEST_MODULES := test/deploy test/console test/webhook test/chaos/host
 MODULES := . $(TEST_MODULES)
 # $(call in-modules,MODULES,COMMAND) runs a command in each module, and stops at the first failure.
 in-modules = for module in $(1); do (cd $$module && $(2)) || exit 1; done

@@ -16,3 +16,8 @@ func (c *Config) CheckFiles() error {
 	return errors.Join(proxy.CheckFiles(c.Config), api.CheckFiles(c.API), peer.CheckFiles(c.Peer, c.Name), webhook.CheckFiles(c.Webhook), registry.CheckFiles(c.Registry),
 		c.Backup.checkDir())
 }
+
+// Warnings returns what is allowed, but probably a mistake, in the files that the configuration names.
+func (c *Config) Warnings() []string {
+	return append(webhook.Warnings(c.Webhook), registry.Warnings(c.Registry)...)
+}

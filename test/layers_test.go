@@ -71,6 +71,7 @@ var rooms = map[string]room{
 	"test/compare":       {[]string{"api/client", "test/harness"}, "the comparison uses the product as it is shipped, through its binary and its API"},
 	"test/deploy":        {nil, "the files of deploy/ against the product; test files only"},
 	"test/console":       {nil, "a person with a browser; test files only"},
+	"test/webhook":       {nil, "the official SDKs as receivers; test files only"},
 	"test/integration":   {nil, "real processes, seen from outside only"},
 
 	"node/upstream/driver": {[]string{"fsm", "proxy/cause", "proxy/dial", "proxy/textfile"}, "what all broker products share; it knows none of them"},

@@ -30,6 +30,9 @@ check on another machine. Without FILE, it checks the file in TURNOUT_CONFIG.`,
 		cfg, err := node.Load(file, a.environ)
 		if err == nil && *files {
 			err = cfg.CheckFiles()
+			for _, text := range cfg.Warnings() {
+				fmt.Fprintln(a.stderr, "turnout: config check: warning:", text)
+			}
 		}
 		if err != nil {
 			return err

@@ -34,6 +34,8 @@ type Config struct {
 	CAFile string `yaml:"ca_file"`
 	// MaxRequests is how many devices this gateway asks about at the same time.
 	MaxRequests int `yaml:"max_requests"`
+	// Standard decodes a whsec_ secret and ends the requests after status 410, as Standard Webhooks describes.
+	Standard bool `yaml:"standard"`
 }
 
 // DefaultConfig has no secret, so the registry is not asked.
@@ -50,10 +52,14 @@ func (c *Config) Validate() error {
 // CheckFiles reads the files that the configuration names, as New does.
 func CheckFiles(c Config) error { return newSender(Options{Config: c}).Reload() }
 
+// Warnings returns what is probably a mistake in the files that the configuration names.
+func Warnings(c Config) []string { return newSender(Options{Config: c}).Warnings() }
+
 func newSender(o Options) *signedhttp.Sender {
 	return &signedhttp.Sender{
 		Section: "registry", SecretFile: o.Config.SecretFile, CAFile: o.Config.CAFile, MaxConns: o.Config.MaxRequests,
 		Header: http.Header{"Content-Type": {"application/json"}, "Accept": {"application/json"}}, Dial: o.Dial,
+		Standard: o.Config.Standard,
 	}
 }
 

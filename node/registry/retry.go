@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"strconv"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -40,7 +39,7 @@ func (r *Registry) postWithRetries(q *question, body []byte) (resp signedhttp.Re
 			err = errTimeout
 		}
 		cancel()
-		pause := max(backoff/2+rand.N(backoff/2), retryAfter(resp.Header))
+		pause := max(backoff/2+rand.N(backoff/2), signedhttp.RetryAfter(resp.Header))
 		exhausted := q.Policy.Fallback == fsm.FallbackLater && attempt == maxAttemptsLater
 		if !isTransient(resp.Status, err) || exhausted || pause >= r.timeLeft(q) {
 			return resp, err
@@ -69,14 +68,5 @@ func isTransient(status int, err error) bool {
 		http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		return true
 	}
-	return err != nil && !errors.As(err, new(*tls.CertificateVerificationError))
-}
-
-// retryAfter returns the pause that a response asks for (RFC 9110 §10.2.3).
-func retryAfter(h http.Header) time.Duration {
-	if at, err := http.ParseTime(h.Get("Retry-After")); err == nil {
-		return time.Until(at)
-	}
-	seconds, _ := strconv.ParseUint(h.Get("Retry-After"), 10, 16) // 0 if malformed, the maximum if too large
-	return time.Duration(seconds) * time.Second
+	return err != nil && !errors.Is(err, signedhttp.ErrGone) && !errors.As(err, new(*tls.CertificateVerificationError))
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/node/peer/durable"
@@ -22,18 +23,22 @@ const (
 type loadedFiles struct {
 	secret    []byte
 	transport *http.Transport
+	gone      atomic.Pointer[string] // the URL that answered 410
 }
 
-// Reload reads the files. After an error, the old ones stay in use.
+// Reload reads the files. After an error, the old ones stay in use. After success, a URL that was gone is retried.
 func (s *Sender) Reload() error {
 	s.reloading.Lock()
 	defer s.reloading.Unlock()
 	secret, err := ReadSecret(s.Section+".secret_file", s.SecretFile)
+	if err == nil && s.Standard {
+		secret, err = s.decodeSecret(secret)
+	}
 	ca, caErr := ReadCA(s.Section+".ca_file", s.CAFile)
 	if err := errors.Join(err, caErr); err != nil {
 		return err
 	}
-	old := s.current.Swap(&loadedFiles{secret, &http.Transport{
+	old := s.current.Swap(&loadedFiles{secret: secret, transport: &http.Transport{
 		Proxy: s.Proxy, DialContext: s.Dial, TLSClientConfig: ca, TLSHandshakeTimeout: 5 * time.Second,
 		IdleConnTimeout: time.Minute, MaxIdleConnsPerHost: s.MaxConns, MaxConnsPerHost: s.MaxConns,
 		MaxResponseHeaderBytes: 16 << 10, DisableCompression: true,

@@ -29,6 +29,7 @@ type Sender struct {
 	SecretFile string      // empty: there is no secret
 	CAFile     string      // empty: the CAs of the system
 	Header     http.Header // of every request
+	Standard   bool        // decode a whsec_ secret, and stop sending to a URL that answers 410
 	MaxConns   int
 	Dial       func(ctx context.Context, network, address string) (net.Conn, error)
 	Proxy      func(*http.Request) (*url.URL, error) // nil: none
@@ -53,6 +54,9 @@ func (s *Sender) Post(ctx context.Context, address, id string, body []byte) (Res
 		return Response{}, errors.New("the request cannot be made")
 	}
 	files := s.current.Load()
+	if gone := files.gone.Load(); gone != nil && *gone == address {
+		return Response{}, ErrGone
+	}
 	maps.Copy(r.Header, s.Header)
 	r.Header.Set("User-Agent", "turnout")
 	Sign(r.Header, files.secret, id, time.Now(), body)
@@ -63,6 +67,10 @@ func (s *Sender) Post(ctx context.Context, address, id string, body []byte) (Res
 		return Response{}, err
 	}
 	defer resp.Body.Close()
+	if s.Standard && resp.StatusCode == http.StatusGone {
+		files.gone.Store(&address)
+		return Response{}, ErrGone
+	}
 	body, err = io.ReadAll(io.LimitReader(resp.Body, MaxResponseBytes+1))
 	return Response{resp.StatusCode, resp.Header, body}, err
 }

@@ -21,6 +21,8 @@ type Config struct {
 	Buffer int `yaml:"buffer"`
 	// OfflineAfter is how long a device may be without a session before it is offline.
 	OfflineAfter time.Duration `yaml:"offline_after"`
+	// Standard decodes a whsec_ secret and ends the requests after status 410, as Standard Webhooks describes.
+	Standard bool `yaml:"standard"`
 }
 
 // DefaultConfig sends nothing.
@@ -51,3 +53,6 @@ func (c *Config) Validate() error {
 
 // CheckFiles reads the files that the configuration names, as New does.
 func CheckFiles(c Config) error { return newSender(c).Reload() }
+
+// Warnings returns what is probably a mistake in the files that the configuration names.
+func Warnings(c Config) []string { return newSender(c).Warnings() }

@@ -80,7 +80,7 @@ func (w *Webhook) encode(batch []event) ([]byte, error) {
 			device = e.client
 		}
 		out[i] = cloudEvent{
-			SpecVersion: "1.0", ID: w.epoch + "-" + strconv.FormatUint(e.number, 10), Source: "/turnout/gateways/" + id, Type: e.kind, Subject: device,
+			SpecVersion: "1.0", ID: w.epoch + "-" + strconv.FormatUint(e.number, 10), Source: "/turnout/gateways/" + id, Type: e.kind, Subject: formatSubject(device),
 			Time: time.UnixMilli(e.at).UTC(), ContentType: "application/json",
 			Data: &eventData{Device: device, ClientID: e.client, Cluster: e.cluster, Node: e.node, Gateway: e.gateway, GatewayName: e.gatewayName, Reason: e.reason},
 		}

@@ -141,7 +141,7 @@ func TestManyDevicesOfACrash(t *testing.T) {
 	reported := map[string]bool{}
 	for i := 0; len(w.watched.crashed) > 0 && i < devices; i++ {
 		w.settle(time.Now().Add(time.Minute))
-		for batch := w.take(); len(batch) > 0; batch = w.take() {
+		for batch := w.takeBatch(100); len(batch) > 0; batch = w.takeBatch(100) {
 			for _, e := range batch {
 				reported[e.key] = true
 			}

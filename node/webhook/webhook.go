@@ -215,7 +215,7 @@ func (w *Webhook) settle(now time.Time) {
 		w.dropped = 0
 	}
 	text := ""
-	if w.failure != "" && now.Sub(w.failing) > patience {
+	if w.failure != "" && now.Sub(w.failing) > patience || w.failure == signedhttp.ErrGone.Error() {
 		text = fmt.Sprintf("%s has not taken events since %s: %s", w.host, w.failing.UTC().Format(time.RFC3339), w.failure)
 	}
 	if w.dropped > 0 {
