@@ -219,7 +219,7 @@ func TestMQTTChannelAddress(t *testing.T) {
 		x := onNode("10.0.0.1:1883")
 		x.Cluster.Spec.Channel.URL = tt.url
 		key, why := mqttChannel(x)
-		config, _ := new(mqttPool).tlsConfig(key)
+		config, _ := newMQTTPool(CommanderOptions{Guard: loopback(t)}).tlsConfig(key)
 		if key.address != tt.address || cmp.Or(config, &tls.Config{}).ServerName != tt.server || key.secure != (tt.server != "") || why != "" || (key.node != 0) != (tt.url == "") {
 			t.Errorf("%q: got %+v %s", tt.url, key, why)
 		}
