@@ -42,7 +42,7 @@ func TestSecretWithByteOrderMark(t *testing.T) {
 	if err := os.WriteFile(path, []byte("\ufeff0123456789abcdef\r\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if secret, err := readSecret("webhook.secret_file", path); err != nil || string(secret) != "0123456789abcdef" {
+	if secret, err := ReadSecret("webhook.secret_file", path); err != nil || string(secret) != "0123456789abcdef" {
 		t.Errorf("a secret with a byte order mark: %q, %v", secret, err)
 	}
 }
