@@ -153,6 +153,7 @@ func New(cfg Config, o Options) (*Gateway, error) {
 	g.newDevices = budget.LimitNewDevices(o.Tables.DevicesIn)
 	g.loads, g.registry = &clusterLoads{full: g.newDevices.Full}, o.Registry
 	g.sessions = session.NewTable(g.sessionEnded)
+	g.sessions.NoteLeft = g.noteLeft
 	g.seen = newSeenWriter(o.Tables, g.sessions, o.Proposer, o.Logger, m.seen)
 	g.bindings.everywhere, g.ruleBinds.everywhere = o.Everywhere, o.Everywhere
 	g.views = &views{tables: o.Tables, log: o.Logger, changed: g.viewChanged()}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/proxy/relay"
+	"github.com/turnout-mqtt/turnout/proxy/session"
 )
 
 // TestDeviceThatLeftIsNotConnected has devices leave over each kind of listener, with nodes that ignore the DISCONNECT: the devices are neither counted nor
@@ -50,5 +51,27 @@ func TestNobodyWaitsForANodeThatStays(t *testing.T) {
 		eventually(t, "the DISCONNECT", func() bool { return len(v.got()) == 2 })
 		_ = x.connect(packet3("a"), accept3).Close()
 		eventually(t, "the end at the node", v.isClosed)
+	}
+}
+
+// TestSessionEndsWhenItsBrokerCloses has a silent device whose socket would linger for an hour.
+func TestSessionEndsWhenItsBrokerCloses(t *testing.T) {
+	reasons := make(chan string, 3)
+	x := newTestClustersWith(t, func(g *Gateway) {
+		rules := relay.DefaultRules()
+		rules.Linger = time.Hour
+		g.rules = &rules
+		g.sessions.Watch(func(_ *session.Session, reason string) { reasons <- reason })
+	})
+	x.west.setScript(func(v *brokerConn) { v.answer(accept3) })
+	device := x.connect(packet3("a"), accept3)
+	eventually(t, "the end of the session", func() bool { return len(reasons) == 2 && x.gw.Sessions() == 0 })
+	if page, _ := x.gw.ListSessions(SessionFilter{}, 0, 10); len(page) != 0 || x.gw.sessions.Len() != 1 {
+		t.Errorf("listed %v, lingering %d", page, x.gw.sessions.Len())
+	}
+	_ = device.Close()
+	eventually(t, "the end of the socket", func() bool { return x.gw.sessions.Len() == 0 })
+	if begin, end := <-reasons, <-reasons; begin != "" || end != relay.CauseUpstreamEnd.String() || len(reasons) > 0 {
+		t.Errorf("the watcher got %q, %q and %d more", begin, end, len(reasons))
 	}
 }

@@ -73,14 +73,26 @@ const (
 	CloseDuplicate = CloseReason(relay.CauseDuplicate)
 )
 
-// sessionEnded counts and logs the end of a session, on its loop. ending is nil unless the gateway asked for the end.
+// SessionTable returns the table of live sessions, for the session directory.
+func (g *Gateway) SessionTable() *session.Table { return g.sessions }
+
+// sessionEnded counts the end of a session, on its loop. ending is nil unless the gateway asked for the end.
 func (g *Gateway) sessionEnded(s *session.Session, st relay.Stats, ending *session.Ending) {
-	reason := st.Cause.String()
-	if v, ok := errors.AsType[*websocket.Violation](st.Err); ok {
-		reason = v.Reason
-	}
-	g.metrics.ends.WithLabelValues(reason).Inc()
-	g.noteEnd(s, reason, st.Cause, ending)
+	g.metrics.ends.WithLabelValues(nameEndReason(st)).Inc()
 	countClosed(g.metrics.closed, s, st, ending)
 	g.admission.Leave()
+}
+
+// noteLeft logs that a device is no longer connected, and returns the reason. One of its sockets may still linger.
+func (g *Gateway) noteLeft(s *session.Session, st relay.Stats, ending *session.Ending) string {
+	reason := nameEndReason(st)
+	g.noteEnd(s, reason, st.Cause, ending)
+	return reason
+}
+
+func nameEndReason(st relay.Stats) string {
+	if v, ok := errors.AsType[*websocket.Violation](st.Err); ok {
+		return v.Reason
+	}
+	return st.Cause.String()
 }

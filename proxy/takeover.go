@@ -25,6 +25,9 @@ func (ls *loopState) sessionBegan(s *session.Session) {
 		other.YieldTo(s.Notice(DeviceHash{}))
 		s.YieldTo(other.Notice(DeviceHash{}))
 	}
+	if g.sessions.Watched() {
+		return // the session directory finds sessions on other gateways
+	}
 	if len(topo.Gateways) < 2 || topo.Features < fsm.FeaturesSecond {
 		return // older releases do not know the question
 	}

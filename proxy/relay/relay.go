@@ -37,6 +37,12 @@ type Owner interface {
 	NodeLate(s *Session)
 }
 
+// NodeWatcher is an Owner that wants to know when the node has closed while the device's connection lingers.
+type NodeWatcher interface {
+	// NodeClosed is called on the session's loop before SessionEnded, possibly more than once.
+	NodeClosed(Cause)
+}
+
 // Stats is the account of a session that has ended.
 type Stats struct {
 	FromDevice, ToDevice uint64 // bytes of each direction

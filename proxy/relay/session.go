@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"io"
 	"sync/atomic"
 	"time"
@@ -182,8 +183,17 @@ func (s *Session) stalled(direction int) {
 	switch ended, broken := s.ends[direction].Gone(); {
 	case broken:
 		s.expire(resetCause(direction))
+		s.reportClosed(direction, resetCause(direction))
 	case ended:
 		s.expire(endCause(direction))
+		s.reportClosed(direction, endCause(direction))
+	}
+}
+
+// reportClosed tells the owner that the source of a direction has closed, if that is the node.
+func (s *Session) reportClosed(direction int, c Cause) {
+	if w, ok := s.owner.(NodeWatcher); ok && direction == ToDevice {
+		w.NodeClosed(cmp.Or(s.cause, c))
 	}
 }
 
@@ -209,6 +219,7 @@ func (s *Session) end(direction int) {
 		s.finish() // Close ends the stream as well
 		return
 	}
+	s.reportClosed(direction, s.cause)
 	if !from.HalfCloses() {
 		s.muted[1-direction] = true // it takes nothing any more
 	}
@@ -249,6 +260,7 @@ func (s *Session) broke(direction int, err error) {
 		s.vanished(err)
 		return
 	}
+	s.reportClosed(direction, s.cause)
 	s.ends[direction].Close()
 	s.ends[1-direction].Flush()
 	s.phase = breaking
@@ -311,6 +323,9 @@ func (s *Session) finish() {
 	}
 	s.owner.SessionEnded(s, st)
 }
+
+// Cause returns why the session is ending, 0 while it is not. On the loop only.
+func (s *Session) Cause() Cause { return s.cause }
 
 // Loop is the loop of both connections.
 func (s *Session) Loop() *event.Loop { return s.ends[0].Loop() }

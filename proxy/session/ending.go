@@ -1,6 +1,8 @@
 package session
 
 import (
+	"cmp"
+
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
@@ -82,12 +84,10 @@ func (s *Session) AfterDeviceLeft(f func()) {
 // NodeLate implements relay.Owner: the device has left, and its node is slow to close. The session is neither counted
 // nor listed from now on. It stays in the table, because a reconnect and the end of the gateway wait for it.
 func (s *Session) NodeLate(*relay.Session) {
+	s.markLeft(relay.Stats{Cause: cmp.Or(s.Cause(), relay.CauseDeviceEnd)})
 	sh := s.lockShard()
-	sh.uncountPlace(s)
-	s.left = true
 	awaited := len(sh.waiters[s]) > 0
 	sh.mu.Unlock()
-	s.table.connected.Add(-1)
 	if awaited {
 		s.Hurry()
 	}
@@ -99,6 +99,7 @@ func (s *Session) SessionEnded(_ *relay.Session, st relay.Stats) {
 	ending, waiters := sh.endings[s], sh.waiters[s]
 	sh.mu.Unlock()
 	s.table.ended(s, st, ending)
+	s.markLeft(st)
 	for _, f := range waiters {
 		f()
 	}

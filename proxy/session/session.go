@@ -67,7 +67,7 @@ type Session struct {
 	maxPacket uint32
 	port      uint16 // of a device whose IPv4 address is in Tenant; 0: see details
 	flags     uint8
-	left      bool  // the device has left and its node has not closed yet; guarded by the shard's lock
+	left      bool  // the device or its node has ended the session; guarded by the shard's lock
 	since     int64 // Unix time in nanoseconds
 	table     *Table
 	details   *details // &noDetails for most sessions

@@ -28,7 +28,11 @@ type Table struct {
 	Clock *Clock
 	// EndRelay passes an ending to the relay. Tests without connections replace it.
 	EndRelay func(*Session, relay.Ending)
+	// NoteLeft is called once for each session, as soon as its device is no longer connected. It returns the reason
+	// for the Watcher. It may be nil.
+	NoteLeft func(*Session, relay.Stats, *Ending) string
 
+	watcher   atomic.Pointer[Watcher]
 	ended     func(*Session, relay.Stats, *Ending)
 	total     atomic.Int64
 	connected atomic.Int64  // of these, sessions whose device has not left
@@ -93,6 +97,7 @@ func (t *Table) Adopt(info Info, pair relay.Pair) *Session {
 	client, filed := clientHash(s.Key, info.ClientID)
 	t.total.Add(1)
 	t.connected.Add(1)
+	defer t.tellWatcher(s, "") // after the unlock
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	sh.lastID++

@@ -10,8 +10,8 @@ import (
 )
 
 // A server ends the older of two sessions with one client identifier (5.0 [MQTT-3.1.4-3]). Brokers that know nothing of
-// each other cannot do that, so the gateways do. Each tells the others which sessions have begun, and each looks for an
-// older one of the same device at another node. A node with both sessions takes over by itself.
+// each other cannot do that, so the gateways do. They learn of newer sessions from the session directory, and end
+// the older one if it is at another node. A node with both sessions takes over by itself.
 
 // Begun is the notice of a new session that gateways send each other.
 type Begun struct {
