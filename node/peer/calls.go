@@ -2,6 +2,7 @@ package peer
 
 import (
 	"context"
+	"net"
 	"sync"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -59,4 +60,26 @@ func (p *Peer) AskAll(ctx context.Context, name string, request []byte) []Reply 
 	}
 	asked.Wait()
 	return replies
+}
+
+// StreamHandler serves a stream that another gateway of the cluster opened.
+type StreamHandler = link.StreamHandler
+
+// OpenStream opens a named stream to another gateway of the roster. ctx limits only the opening. The caller closes the
+// connection.
+func (p *Peer) OpenStream(ctx context.Context, id fsm.GatewayID, name string) (net.Conn, error) {
+	row, ok := p.tables.Topology().Gateway(id)
+	if !ok {
+		return nil, fsm.NewError(fsm.CodeNotFound, "id", "no such gateway")
+	}
+	return p.link.OpenStream(ctx, link.Target{ID: id, Address: row.PeerAddress}, name)
+}
+
+// Alive reports whether gossip shows a gateway as running.
+func (p *Peer) Alive(id fsm.GatewayID) bool {
+	if p.gossip == nil {
+		return false
+	}
+	m, _ := p.gossip.Find(id)
+	return m.Alive
 }

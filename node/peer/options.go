@@ -25,8 +25,10 @@ type Options struct {
 	Seed fsm.Settings
 	// Calls are what the gateways of the cluster may ask each other for beside the tables, by name (a to z and -). The map is not changed
 	// any more.
-	Calls  map[string]Call
-	Timing Timing
+	Calls map[string]Call
+	// Streams serve the connections that other gateways open with OpenStream, named like Calls.
+	Streams map[string]StreamHandler
+	Timing  Timing
 	// Now is the wall clock by which certificates are judged and clocks compared, nil for time.Now. Raft and every timer go by the
 	// monotonic clock whatever it says.
 	Now        func() time.Time

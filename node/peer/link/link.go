@@ -14,6 +14,7 @@ import (
 	"crypto/x509"
 	"log/slog"
 	"net"
+	"sync"
 
 	"github.com/hashicorp/raft"
 )
@@ -28,6 +29,8 @@ type Config struct {
 	Trusts func([]*x509.Certificate) bool
 	// Calls are the named calls that this gateway answers.
 	Calls map[string]NamedCall
+	// Streams are the named streams that this gateway serves.
+	Streams map[string]StreamHandler
 	// Refused is told of every connection that the port refused.
 	Refused func(Refusal)
 	Logger  *slog.Logger
@@ -39,6 +42,7 @@ type Link struct {
 	config Config
 	port   *port
 	server *server
+	dialed sync.Map // its keys are the open streams of type *dialedStream
 }
 
 // New returns a link on a listener, which it closes. It accepts connections after Start.
@@ -49,6 +53,7 @@ func New(listener net.Listener, c Config) *Link {
 	l.port.tls, l.port.trusts, l.port.tlsFailed = c.ServerTLS, c.Trusts, c.TLSFailed
 	l.port.timeout, l.port.admit, l.port.refused, l.port.logger = c.Timeout, l.admit, c.Refused, c.Logger
 	l.handleNamed()
+	l.server.mux.HandleFunc("GET "+pathStream+"{name}", l.acceptStream)
 	return l
 }
 
@@ -107,6 +112,7 @@ func (l *Link) ServeRaft(s *RaftStream) { l.port.raft.Store(s) }
 func (l *Link) RecheckCertificates() {
 	l.port.recheck()
 	l.Renew()
+	l.closeDistrustedStreams()
 	if s := l.port.raft.Load(); s != nil {
 		s.recheck(l.config.Trusts)
 	}

@@ -62,6 +62,7 @@ type peerConn struct {
 	chain  []*x509.Certificate // of the other side; nil without TLS
 	// distrusted says that the authority behind chain was withdrawn: no further call is answered.
 	distrusted atomic.Bool
+	streaming  atomic.Bool // it carries a stream
 }
 
 // Close implements net.Conn.
@@ -134,7 +135,7 @@ func (p *port) recheck() {
 			continue
 		}
 		c.distrusted.Store(true)
-		if c.hello.Purpose == ForRaft {
+		if c.hello.Purpose == ForRaft || c.streaming.Load() {
 			broken = append(broken, c)
 		}
 	}
