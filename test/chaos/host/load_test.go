@@ -54,7 +54,7 @@ func TestLoadThroughGateway(t *testing.T) {
 	none := uint32(0)
 	values := linear.Names("value-", 20)
 	for _, name := range values {
-		_, err := g.API().PutCluster(ctx, name, client.ClusterSpec{Driver: "static", Weight: &none, Addresses: map[string]string{"n": "192.0.2.1:1"}}, client.WriteOptions{})
+		_, err := g.API().PutCluster(ctx, name, client.ClusterSpec{Driver: "static", Weight: &none, Addresses: map[string]string{"n": "127.0.0.1:1"}}, client.WriteOptions{})
 		must(err)
 	}
 

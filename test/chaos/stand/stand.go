@@ -206,7 +206,7 @@ func (s *Stand) announce(ctx context.Context) error {
 	}
 	none := uint32(0)
 	for i := range values {
-		spec := client.ClusterSpec{Driver: "static", Addresses: map[string]string{"n": "192.0.2.1:1883"}, Weight: &none}
+		spec := client.ClusterSpec{Driver: "static", Addresses: map[string]string{"n": "127.0.0.1:1"}, Weight: &none}
 		if _, err := s.Gateways[0].Client.PutCluster(ctx, valueName(i), spec, client.WriteOptions{}); err != nil {
 			return err
 		}
