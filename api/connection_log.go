@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"net/netip"
+	"strconv"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/api/client"
@@ -22,6 +23,8 @@ type ConnectionQuery struct {
 	Source netip.Prefix
 	Since  time.Duration // before now
 	Limit  int           // at least 1
+	All    bool          // list page by page instead of the newest; count all groups
+	From   uint64        // with All: where the page begins
 }
 
 func (a *API) registerConnections() {
@@ -73,12 +76,21 @@ func parseSince(text string) (time.Duration, *problem) {
 type listConnectionsInput struct {
 	ConnectionParams
 	Limit int `query:"limit" minimum:"1" maximum:"1000" default:"100" doc:"Most items"`
+
+	All    bool   `query:"all" doc:"true: everything, unsorted, in pages of about limit items per gateway"`
+	Cursor string `query:"cursor" doc:"With all: next_cursor of the previous page"`
 }
 
 func (a *API) listConnections(ctx context.Context, in *listConnectionsInput) (*answer[client.ConnectionList], error) {
 	q, p := in.query(in.Limit)
 	if p != nil {
 		return nil, p
+	}
+	if q.All = in.All; in.Cursor != "" {
+		var err error
+		if q.From, err = strconv.ParseUint(in.Cursor, 10, 64); err != nil || !in.All {
+			return nil, unprocessable("query.cursor", "must be the next_cursor of a page, and needs all=true")
+		}
 	}
 	index := a.tables.Index()
 	if a.connections == nil {
@@ -92,7 +104,8 @@ const maxGroups = 1000
 
 type countConnectionsInput struct {
 	ConnectionParams
-	By string `query:"by" enum:"reason,client_id,username,source,cluster,listener" default:"reason"`
+	By  string `query:"by" enum:"reason,client_id,username,source,cluster,listener" default:"reason"`
+	All bool   `query:"all" doc:"true: all groups instead of the largest 1000"`
 }
 
 func (a *API) countConnections(ctx context.Context, in *countConnectionsInput) (*answer[client.ConnectionCounts], error) {
@@ -104,5 +117,6 @@ func (a *API) countConnections(ctx context.Context, in *countConnectionsInput) (
 	if a.connections == nil {
 		return list(index, client.ConnectionCounts{By: in.By, Groups: []client.ConnectionGroup{}}), nil
 	}
+	q.All = in.All
 	return list(index, a.connections.CountConnections(ctx, q, in.By)), nil
 }

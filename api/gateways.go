@@ -62,10 +62,11 @@ func (a *API) drainGateway(ctx context.Context, in *gatewayInput) (*answer[clien
 		return nil, refusal(fsm.NewError(fsm.CodeNotFound, "id", "no such gateway"), false)
 	}
 	index := a.tables.Index()
+	warning := client.DrainWarning(a.gateways.ListGateways(), nil, in.Gateway)
 	if err := a.drainer.Drain(ctx, id); err != nil {
 		return nil, err
 	}
-	return list(index, client.DrainResult{Gateway: in.Gateway, State: "draining"}), nil
+	return list(index, client.DrainResult{Gateway: in.Gateway, State: "draining", Warning: warning}), nil
 }
 
 func (a *API) getStatus(context.Context, *struct{}) (*answer[client.Status], error) {

@@ -140,6 +140,9 @@ const (
 	maxDuplicates     = 1000
 )
 
+// allDuplicates bounds the memory of a search for all pairs. The answer says if there are more.
+const allDuplicates = 20_000
+
 type closeDuplicatesInput struct{ Body client.DuplicatesRequest }
 
 func (a *API) closeDuplicates(ctx context.Context, in *closeDuplicatesInput) (*answer[client.Duplicates], error) {
@@ -149,6 +152,8 @@ func (a *API) closeDuplicates(ctx context.Context, in *closeDuplicatesInput) (*a
 	}
 	q := DuplicateQuery{DryRun: in.Body.DryRun == nil || *in.Body.DryRun, Mode: mode, Limit: in.Body.Limit}
 	switch {
+	case in.Body.AllPairs:
+		q.Limit = allDuplicates
 	case q.Limit == 0:
 		q.Limit = defaultDuplicates
 	case q.Limit < 0 || q.Limit > maxDuplicates:

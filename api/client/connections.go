@@ -37,15 +37,19 @@ type ConnectionAttempt struct {
 
 // ConnectionList is what the gateways remember, the newest first.
 type ConnectionList struct {
-	Items []Connection `json:"items" nullable:"false"`
-	More  bool         `json:"more" doc:"There are more than were asked for"`
+	Items      []Connection `json:"items" nullable:"false"`
+	More       bool         `json:"more" doc:"There are more than were asked for"`
+	NextCursor string       `json:"next_cursor,omitempty" doc:"With all=true: missing on the last page"`
 	Coverage
 }
 
 // ConnectionCounts counts what the gateways remember.
 type ConnectionCounts struct {
 	By     string            `json:"by"`
-	Groups []ConnectionGroup `json:"groups" nullable:"false" doc:"The highest counts first, at most 1000"`
+	Groups []ConnectionGroup `json:"groups" nullable:"false" doc:"The highest counts first, at most 1000 without all=true"`
+	More   bool              `json:"more,omitempty" doc:"There are more groups"`
+
+	Approximate bool `json:"approximate,omitempty" doc:"A gateway of an older release answered: counts may be too high"`
 	Coverage
 }
 
@@ -53,7 +57,7 @@ type ConnectionCounts struct {
 type ConnectionGroup struct {
 	Value   string    `json:"value"`
 	Count   uint64    `json:"count"`
-	Devices int       `json:"devices" doc:"Those that tried at several gateways count at each"`
+	Devices int       `json:"devices" doc:"Each counts once, however many gateways it tried"`
 	Last    time.Time `json:"last"`
 }
 
@@ -68,12 +72,19 @@ type ConnectionQuery struct {
 	Cluster  string
 	Since    time.Duration // only what happened in this time before now
 	Limit    int           // 0 for the gateway's default
+	All      bool          // list everything, unsorted and page by page; count all groups
+	Cursor   string        // with All: NextCursor of the previous page
 }
 
 func (q *ConnectionQuery) values() url.Values {
-	return filters(map[string]string{
+	v := filters(map[string]string{
+		"cursor": q.Cursor,
 		"device": q.Device, "event": q.Event, "reason": q.Reason, "client_id": q.ClientID, "username": q.Username, "source": q.Source, "cluster": q.Cluster,
 	}, q.Since, q.Limit)
+	if q.All {
+		v.Set("all", "true")
+	}
+	return v
 }
 
 // Connections returns what the gateways remember of devices that connected, were refused or left.

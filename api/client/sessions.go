@@ -79,9 +79,10 @@ type ClosedSessions struct {
 
 // DuplicatesRequest asks for duplicates.
 type DuplicatesRequest struct {
-	DryRun *bool  `json:"dry_run,omitempty" doc:"false ends the older sessions; otherwise they are only named"`
-	Mode   string `json:"mode,omitempty" doc:"close (the default: the broker publishes the will) or disconnect (it does not)"`
-	Limit  int    `json:"limit,omitempty" doc:"Most pairs to find, 1 to 1000; left out: 100"`
+	DryRun   *bool  `json:"dry_run,omitempty" doc:"false ends the older sessions; otherwise they are only named"`
+	Mode     string `json:"mode,omitempty" doc:"close (the default: the broker publishes the will) or disconnect (it does not)"`
+	Limit    int    `json:"limit,omitempty" doc:"Most pairs to find, 1 to 1000; left out: 100"`
+	AllPairs bool   `json:"all_pairs,omitempty" doc:"true: ignore limit, and find as many pairs as one search can"`
 }
 
 // Duplicate is a pair of sessions with one client identifier and one device key at two broker nodes.
@@ -104,6 +105,7 @@ type Duplicates struct {
 type DrainResult struct {
 	Gateway string `json:"gateway" doc:"Id of the gateway"`
 	State   string `json:"state" doc:"draining: it is not ready, closes its sessions at its pace, and then its process ends"`
+	Warning string `json:"warning,omitempty" doc:"Set if the drain costs the quorum"`
 }
 
 // SessionCounts counts the sessions of all gateways. It takes about a second if a gateway does not answer.

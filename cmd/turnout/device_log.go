@@ -26,7 +26,7 @@ several times in the same way is one line, with the number of times and the last
 	limits := addLimitFlags(c, "lines", usualLimit)
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		q := client.ConnectionQuery{Device: args[0], Limit: mostConnections(limits)}
-		list, err := cl.Connections(ctx, q)
+		list, err := listConnections(ctx, cl, q, limits)
 		if err != nil {
 			return err
 		}
@@ -46,7 +46,7 @@ several times in the same way is one line, with the number of times and the last
 			}
 			a.noteHidden("device log", t)
 			if list.More {
-				a.moreMatch("device log", "lines")
+				a.noteMoreConnections("device log", "lines", limits)
 			}
 			a.warnMissing(ctx, cl, "device log", list.Missing)
 		}

@@ -54,11 +54,17 @@ func (a *app) gatewayDrain() *cobra.Command {
 		Use: "drain ID|NAME", Short: "Drain a gateway: it closes its sessions gradually and stops", Args: cobra.ExactArgs(1),
 		ValidArgsFunction: a.completeGateway,
 		Long: `Drain a gateway: it closes its sessions gradually and then its process ends, as with SIGTERM. The command returns as soon as the drain
-has started. A service manager that always restarts ended processes starts the gateway again.`,
+has started. A service manager that always restarts ended processes starts the gateway again.
+
+If the drain costs the quorum, the command warns. On a terminal it also asks, unless you add --yes.`,
 	}
+	sure := c.Flags().BoolP("yes", "y", false, "do not ask, even if the drain costs the quorum")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		id, err := gatewayID(ctx, cl, args[0])
 		if err != nil {
+			return err
+		}
+		if err := a.confirmDrain(ctx, cl, id, *sure); err != nil {
 			return err
 		}
 		res, err := cl.DrainGateway(ctx, id)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"time"
 
@@ -42,8 +43,7 @@ func (a *app) refusalList() *cobra.Command {
 		if by != "" {
 			return a.countRefusals(ctx, cl, q, strings.ReplaceAll(by, "-", "_"), limits)
 		}
-		q.Limit = mostConnections(limits)
-		list, err := cl.Connections(ctx, q)
+		list, err := listConnections(ctx, cl, q, limits)
 		if err != nil {
 			return err
 		}
@@ -59,7 +59,7 @@ func (a *app) refusalList() *cobra.Command {
 			return err
 		}
 		if list.More {
-			a.moreMatch("refusal list", "refusals")
+			a.noteMoreConnections("refusal list", "refusals", limits)
 		}
 		a.warnMissing(ctx, cl, "refusal list", list.Missing)
 		return nil
@@ -68,6 +68,10 @@ func (a *app) refusalList() *cobra.Command {
 
 func (a *app) countRefusals(ctx context.Context, cl *client.Client, q client.ConnectionQuery, by string, limits *limitFlags) error {
 	counts, err := cl.CountConnections(ctx, by, q)
+	if err == nil && counts.More && (limits.all || limits.limit >= len(counts.Groups)) {
+		q.All = true
+		counts, err = cl.CountConnections(ctx, by, q)
+	}
 	if err != nil {
 		return err
 	}
@@ -79,6 +83,9 @@ func (a *app) countRefusals(ctx context.Context, cl *client.Client, q client.Con
 		rows = append(rows, []string{g.Value, number(g.Count), number(g.Devices), g.Last.UTC().Format(time.RFC3339)})
 	}
 	err = a.printTable("refusal list", []string{strings.ToUpper(strings.ReplaceAll(by, "_", " ")), "TIMES", "DEVICES", "LAST"}, rows)
+	if counts.Approximate {
+		fmt.Fprintln(a.stderr, "turnout: refusal list: some gateways run an older release, so counts may be too high")
+	}
 	a.warnMissing(ctx, cl, "refusal list", counts.Missing)
 	return err
 }

@@ -223,7 +223,7 @@ func (a *app) sessionDuplicates() *cobra.Command {
 		Long: `Find sessions with the same client identifier and device key at two broker nodes. Without --close, the sessions stay open.`,
 	}
 	c.Flags().BoolVar(&end, "close", false, "close the older session of each pair")
-	limits := addLimitFlags(c, "pairs, up to 1000", usualLimit)
+	limits := addLimitFlags(c, "pairs", usualLimit)
 	mode := modeFlag(c)
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {
 		limit := limits.most()
@@ -231,7 +231,12 @@ func (a *app) sessionDuplicates() *cobra.Command {
 			limit = maxPairs
 		}
 		dry := !end
-		res, err := cl.Duplicates(ctx, client.DuplicatesRequest{DryRun: &dry, Mode: *mode, Limit: limit})
+		request := client.DuplicatesRequest{DryRun: &dry, Mode: *mode, Limit: limit, AllPairs: limits.all}
+		res, err := cl.Duplicates(ctx, request)
+		if request.AllPairs && isRequestTooNew(err) {
+			request.AllPairs = false
+			res, err = cl.Duplicates(ctx, request)
+		}
 		if err != nil {
 			return err
 		}

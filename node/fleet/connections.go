@@ -1,7 +1,6 @@
 package fleet
 
 import (
-	"cmp"
 	"context"
 	"net/netip"
 	"slices"
@@ -24,12 +23,17 @@ type connectionsRequest struct {
 	Since    int64        `cbor:"8,keyasint,omitempty"` // milliseconds before now; clocks of gateways differ
 	Limit    int          `cbor:"9,keyasint"`
 	By       string       `cbor:"10,keyasint,omitempty"`
+	// Scan asks for a page by connlog.Entry.Position, beginning at From. Older releases ignore both.
+	Scan bool   `cbor:"11,keyasint,omitempty"`
+	From uint64 `cbor:"12,keyasint,omitempty"`
 }
 
 type connectionsReply struct {
 	Entries []connection `cbor:"1,keyasint,omitempty"`
 	More    bool         `cbor:"2,keyasint,omitempty"`
 	Groups  []group      `cbor:"3,keyasint,omitempty"`
+	Next    uint64       `cbor:"4,keyasint,omitempty"` // From of the next page of a scan, 0 on the last one
+	Chunks  [][]group    `cbor:"5,keyasint,omitempty"` // the groups of a scan, at most maxPage in each
 }
 
 // connection is a connlog.Entry as gateways send it to each other. What comes from devices is bytes because it need not be UTF-8.
@@ -64,6 +68,7 @@ type group struct {
 	Count   uint64 `cbor:"2,keyasint"`
 	Devices int    `cbor:"3,keyasint"`
 	Last    int64  `cbor:"4,keyasint"`
+	Hashes  []byte `cbor:"5,keyasint,omitempty"` // of the devices; a scan has them instead of Devices
 }
 
 // fields are what entries can be grouped by.
@@ -94,10 +99,16 @@ func (f *Fleet) answerConnections(_ context.Context, r connectionsRequest) (out 
 	}
 	limit := min(max(r.Limit, 1), maxPage)
 	if value := fields[r.By]; value != nil {
+		if r.Scan {
+			return scanGroups(log, filter, r.From, value), nil
+		}
 		for _, g := range log.Count(filter, value, limit) {
 			out.Groups = append(out.Groups, group{Value: []byte(g.Value), Count: g.Count, Devices: g.Devices, Last: g.Last.UnixMilli()})
 		}
 		return out, nil
+	}
+	if r.Scan {
+		return scanEntries(log, filter, r.From, limit), nil
 	}
 	found, more := log.List(filter, limit)
 	out.More = more
@@ -158,6 +169,9 @@ func newConnectionsRequest(q *api.ConnectionQuery) connectionsRequest {
 
 // ListConnections implements api.ConnectionLog.
 func (f *Fleet) ListConnections(ctx context.Context, q api.ConnectionQuery) client.ConnectionList {
+	if q.All {
+		return f.listAllConnections(ctx, &q)
+	}
 	answers, missing := askAll[connectionsReply](ctx, &f.gateways, callConnections, newConnectionsRequest(&q))
 	topo, out := f.tables.Topology(), client.ConnectionList{Items: []client.Connection{}, Coverage: coverage(missing)}
 	for _, a := range answers {
@@ -176,36 +190,5 @@ func (f *Fleet) ListConnections(ctx context.Context, q api.ConnectionQuery) clie
 	if len(out.Items) > q.Limit {
 		out.Items, out.More = out.Items[:q.Limit], true
 	}
-	return out
-}
-
-// CountConnections implements api.ConnectionLog.
-func (f *Fleet) CountConnections(ctx context.Context, q api.ConnectionQuery, by string) client.ConnectionCounts {
-	request := newConnectionsRequest(&q)
-	request.By = by
-	answers, missing := askAll[connectionsReply](ctx, &f.gateways, callConnections, request)
-	sums := map[string]*client.ConnectionGroup{}
-	for _, a := range answers {
-		for _, g := range a.reply.Groups {
-			sum := sums[string(g.Value)]
-			if sum == nil {
-				sum = &client.ConnectionGroup{Value: string(g.Value)}
-				sums[string(g.Value)] = sum
-			}
-			sum.Count += g.Count
-			sum.Devices += g.Devices
-			if last := time.UnixMilli(g.Last).UTC(); last.After(sum.Last) {
-				sum.Last = last
-			}
-		}
-	}
-	out := client.ConnectionCounts{By: by, Groups: make([]client.ConnectionGroup, 0, len(sums)), Coverage: coverage(missing)}
-	for _, g := range sums {
-		out.Groups = append(out.Groups, *g)
-	}
-	slices.SortFunc(out.Groups, func(a, b client.ConnectionGroup) int {
-		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Value, b.Value))
-	})
-	out.Groups = out.Groups[:min(len(out.Groups), q.Limit)]
 	return out
 }

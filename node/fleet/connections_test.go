@@ -46,7 +46,7 @@ func TestConnectionsOfAll(t *testing.T) {
 		t.Errorf("%d of 4, more %t", len(got.Items), got.More)
 	}
 	counts := w.of("c").CountConnections(t.Context(), api.ConnectionQuery{Event: "refused", Limit: 10}, "client_id")
-	if d := cmp.Diff([]client.ConnectionGroup{{Value: "m\xff", Count: 2, Devices: 2, Last: now.Add(time.Second)}}, counts.Groups); d != "" {
+	if d := cmp.Diff([]client.ConnectionGroup{{Value: "m\xff", Count: 2, Devices: 1, Last: now.Add(time.Second)}}, counts.Groups); d != "" {
 		t.Error(d)
 	}
 }

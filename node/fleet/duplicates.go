@@ -67,7 +67,7 @@ type search struct {
 // findPairs searches in rounds, because devices of different tenants are candidates too and must not use up the limit.
 func (s *search) findPairs(ctx context.Context, limit int) (pairs []pair) {
 	s.compared = map[uint64]bool{}
-	for wanted := limit; ; wanted = maxPage {
+	for wanted := min(limit, maxPage); ; wanted = maxPage {
 		hashes := s.candidates(ctx, wanted)
 		unseen := s.more
 		s.more = false
@@ -193,13 +193,17 @@ func (s *search) close(ctx context.Context, pairs []pair, mode fsm.CloseMode) {
 		for _, p := range orders[gateway] {
 			byEpoch[p.older.id.epoch] = append(byEpoch[p.older.id.epoch], p.older.id.number)
 		}
-		for epoch, ids := range byEpoch {
-			r, err := ask[closeReply](ctx, s.gateways, gateway, callClose, closeRequest{Epoch: epoch, IDs: ids, Mode: mode, Duplicate: true})
-			if err != nil {
-				return err
-			}
-			for _, p := range orders[gateway] {
-				p.closed = p.closed || p.older.id.epoch == epoch && slices.Contains(r.IDs, p.older.id.number)
+		for epoch, all := range byEpoch {
+			for ids := range slices.Chunk(all, maxPage) {
+				r, err := ask[closeReply](ctx, s.gateways, gateway, callClose, closeRequest{Epoch: epoch, IDs: ids, Mode: mode, Duplicate: true})
+				if err != nil {
+					return err
+				}
+				slices.Sort(r.IDs)
+				for _, p := range orders[gateway] {
+					_, closed := slices.BinarySearch(r.IDs, p.older.id.number)
+					p.closed = p.closed || p.older.id.epoch == epoch && closed
+				}
 			}
 		}
 		return nil

@@ -170,6 +170,9 @@ func (d *device) add(e *Entry, k *kind) (isNew bool) {
 	r := newRecord(e, k)
 	if i >= 0 {
 		d.bytes -= d.entries[i].size()
+		if !isNew {
+			r.inheritMarks(&d.entries[i])
+		}
 		copy(d.entries[i:], d.entries[i+1:])
 		d.entries[len(d.entries)-1] = r
 	} else {

@@ -16,7 +16,7 @@ type Filter struct {
 	Username string
 	Source   netip.Prefix
 	Cluster  string
-	Since    time.Time // the last time was not before
+	Since    time.Time // earlier times are neither listed nor counted
 }
 
 // Match reports whether an entry matches.
@@ -60,7 +60,7 @@ func (l *Log) Count(f Filter, value func(*Entry) string, limit int) []Group {
 	groups := map[string]*Group{}
 	type member struct {
 		value  string
-		device identity
+		device uint64
 	}
 	counted := map[member]bool{}
 	l.each(f, func(e *Entry) {
@@ -71,7 +71,7 @@ func (l *Log) Count(f Filter, value func(*Entry) string, limit int) []Group {
 			groups[v] = g
 		}
 		g.Count += uint64(e.Count)
-		if m := (member{v, identityOf(e)}); !counted[m] {
+		if m := (member{v, e.DeviceHash()}); !counted[m] {
 			counted[m] = true
 			g.Devices++
 		}
@@ -89,6 +89,7 @@ func (l *Log) Count(f Filter, value func(*Entry) string, limit int) []Group {
 
 // each calls do for each entry that matches. do must not keep the pointer.
 func (l *Log) each(f Filter, do func(*Entry)) {
+	var e Entry // one for all, because it escapes
 	for _, s := range []*store{&l.refusals, &l.sessions} {
 		if s == &l.refusals && f.Event > Refused || s == &l.sessions && f.Event == Refused {
 			continue
@@ -100,7 +101,8 @@ func (l *Log) each(f Filter, do func(*Entry)) {
 			}
 			d := c.device
 			for i := range d.entries {
-				if e := d.entries[i].entry(); f.Match(&e) {
+				if e = d.entries[i].entry(); f.Match(&e) {
+					d.entries[i].clipEntry(&e, f.Since)
 					do(&e)
 				}
 			}

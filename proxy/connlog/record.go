@@ -11,8 +11,9 @@ type record struct {
 	*kind
 	text, key, clientID, username string
 	source                        netip.Addr
-	tries                         *[]Try // nil: none
-	first, last, begun            int64  // first and last are Unix times in nanoseconds
+	tries                         *[]Try  // nil: none
+	marks                         *[]mark // of a repeated refusal; nil: none
+	first, last, begun            int64   // first and last are Unix times in nanoseconds
 	count                         uint32
 	port                          uint16
 }
@@ -75,6 +76,9 @@ func (r *record) size() int {
 	n := int(unsafe.Sizeof(*r)) + len(r.key) + len(r.username) + len(r.text)
 	if r.clientID != r.key {
 		n += len(r.clientID)
+	}
+	if r.marks != nil {
+		n += int(unsafe.Sizeof(*r.marks)) + cap(*r.marks)*int(unsafe.Sizeof(mark{}))
 	}
 	if r.tries != nil {
 		n += int(unsafe.Sizeof(*r.tries))

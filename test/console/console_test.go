@@ -77,6 +77,11 @@ func TestGatewayLost(t *testing.T) {
 	see("Everything is healthy", "1 device")
 	s.must(gateways[2].Stop(s.ctx))
 	see("needs attention", "No answer from gw-3", "Start it, or remove it")
+	people[0].open("/gateways")
+	people[0].clicks("Drain gw-2")
+	people[0].sees("This costs the quorum: only 1 of 3 voters")
+	people[0].clicks("Cancel")
+	people[0].open("")
 	s.must(gateways[2].Start(s.ctx))
 	see("Everything is healthy")
 

@@ -33,7 +33,7 @@ export async function open(page) {
       { name: 'Behind by', kind: 'number', cell: g => lag[g.id] === undefined ? '–' : count(lag[g.id], 'entry', 'entries') },
       { name: 'Certificate', cell: g => expiry(used.items.find(c => c.gateway === g.id)) },
       { name: 'Release', cell: g => g.release || '–' },
-      { name: '', kind: 'do', cell: g => g.liveness === 'alive' && !g.draining ? button('Drain', () => drain(g, gateways.items), { role: 'operate', label: `Drain ${g.name}` })
+      { name: '', kind: 'do', cell: g => g.liveness === 'alive' && !g.draining ? button('Drain', () => drain(g, describeDrainCost(g, gateways.items, counts)), { role: 'operate', label: `Drain ${g.name}` })
         : g.draining ? null : button('Remove', () => remove(g), { role: 'admin', label: `Remove ${g.name}` }) },
     ], gateways.items), partial(counts, names))
     const start = Date.parse(series.start), step = series.step_seconds
@@ -49,12 +49,16 @@ export async function open(page) {
     ], used.items, 'The gateways use no certificates: devices, browsers and other gateways connect without TLS.'))
   }
 
-  function drain(gateway, all) {
-    const others = all.filter(g => g.id !== gateway.id && g.liveness === 'alive' && !g.draining).length
+  function drain(gateway, warning) {
     ask({
       title: `Drain ${gateway.name}`, action: 'Drain', kind: 'danger',
       text: ['It takes no new devices, ends its sessions little by little, and stops. Its devices connect again through the other gateways.',
-        others ? null : h('p', { class: 'problem' }, status('bad', 'No other gateway runs. All devices will be offline.'))],
+        warning ? h('p', { class: 'problem' }, status('bad', warning)) : null],
+      async check() { // another gateway may have stopped since the page was drawn
+        const counts = await page.get('/v1/sessions:count'), { items } = await page.get('/v1/gateways')
+        const now = describeDrainCost(gateway, items, counts)
+        return now === warning ? null : now
+      },
       async submit() {
         await call('POST', url`/v1/gateways/${gateway.id}/drain`)
         notice(`${gateway.name} drains`)
@@ -76,6 +80,16 @@ export async function open(page) {
 
   follow({ type: 'gateway,alarm' }, page.soon(load))
   await page.every(10, load)
+}
+
+// describeDrainCost says what the cluster loses without a gateway, as DrainWarning in api/client does.
+function describeDrainCost(gateway, all, counts) {
+  const runs = g => g.liveness === 'alive' && !g.draining && !counts.missing?.includes(g.id)
+  const others = all.filter(g => g.id !== gateway.id && runs(g))
+  const [voters, left] = [all, others].map(list => list.filter(g => g.role === 'voter').length)
+  if (others.length === 0) return 'No other gateway runs. All devices will be offline.'
+  if (gateway.role !== 'voter' || 2 * left > voters) return null
+  return `This costs the quorum: only ${left} of ${voters} voters will run. Nothing can be changed until voters return.`
 }
 
 // expiry says when a certificate ends, with a warning if that is near.

@@ -40,7 +40,7 @@ export async function open(page) {
     over.update({ start: Date.parse(series.start), step: series.step_seconds, series: series.items
       .filter(s => !['accepted', 'probe', 'shutting_down'].includes(s.label) && s.values.some(v => v > 0)).map(s => ({ name: resultName(s.label), values: s.values, color: reasonColor(s.label) })) })
     const choice = (value, text, n) => h('button', { type: 'button', 'aria-pressed': String(reason === value), onclick: () => { reason = value; change() } }, text, n === null ? null : h('span', { class: 'number' }, n))
-    replace(reasons, choice('', 'All reasons', null), groups.groups.map(g => choice(g.value, resultName(g.value), count(g.count, 'time'))))
+    replace(reasons, choice('', 'All reasons', null), groups.groups.map(g => choice(g.value, resultName(g.value), `${count(g.devices, 'device')}, ${count(g.count, 'time')}`)))
     replace(note, partial(found), reason && remedy(reason) ? h('p', remedy(reason)) : null,
       found.items.length === 0 ? h('p', { class: 'muted empty' }, 'No device was refused in this time.') : found.more ? h('p', { class: 'muted' }, 'The newest 1000; choose a reason to see others.') : null)
     const now = JSON.stringify(found.items)
