@@ -45,6 +45,10 @@ type Options struct {
 	Series Series
 	// Alarms may be nil: then no alarms are listed.
 	Alarms Alarms
+	// FleetHealth may be nil: then there is no verdict.
+	FleetHealth FleetHealth
+	// RuleEffects may be nil: then the devices of a rule are not counted.
+	RuleEffects RuleEffects
 	// Certificates may be nil: then none are listed.
 	Certificates Certificates
 	// ClusterChecker may be nil: then a check finds nothing that the tables do not refuse.
@@ -81,6 +85,8 @@ type API struct {
 	freshness     Freshness
 	snapshots     Snapshots
 	nodeFailures  NodeFailures   // may be nil
+	fleetHealth   FleetHealth    // may be nil
+	ruleEffects   RuleEffects    // may be nil
 	alarms        Alarms         // may be nil
 	connections   ConnectionLog  // may be nil
 	events        Events         // may be nil
@@ -153,6 +159,7 @@ func New(o Options) (*API, error) {
 	}
 	a := &API{
 		config: o.Config, tables: o.Tables, proposer: o.Proposer, gateways: o.Gateways, router: o.Router, commander: o.Commander, sessions: o.Sessions, drainer: o.Drainer, remover: o.Remover,
+		fleetHealth: o.FleetHealth, ruleEffects: o.RuleEffects,
 		freshness: o.Freshness, snapshots: o.Snapshots, nodeFailures: o.NodeFailures, alarms: o.Alarms, connections: o.Connections, events: o.Events, stored: o.StoredSessions,
 		certificates: o.Certificates, checker: o.ClusterChecker, series: o.Series, rules: o.Rules, moves: o.Moves,
 		checkIdentity: o.CheckIdentity, ready: o.Ready, log: o.Logger, audit: o.Audit, gatherer: o.Gatherer,
@@ -196,6 +203,7 @@ func (a *API) routes() error {
 	a.registerMoves()
 	a.registerNodeFailures()
 	a.registerAlarms()
+	a.registerFleetHealth()
 	a.registerCertificates()
 	a.registerDevices()
 	a.registerBulk()

@@ -17,6 +17,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/filewatch"
 	"github.com/turnout-mqtt/turnout/node/fleet"
 	"github.com/turnout-mqtt/turnout/node/moves"
+	"github.com/turnout-mqtt/turnout/node/outage"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/registry"
 	"github.com/turnout-mqtt/turnout/node/upstream"
@@ -144,6 +145,7 @@ func New(c Config, o Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	n.fleet.TellMonitor(n.gateway.Monitor())
 	n.fleet.TellPulses(n.gateway.Pulses)
 	n.serveDevicesWith(n.gateway)
 	n.webhook.Connect(n.gateway)
@@ -156,7 +158,7 @@ func New(c Config, o Options) (*Node, error) {
 		Commander: commander{n.commander, n.tables, n.gateway, n.fleet}, Sessions: n.fleet, Drainer: n.fleet, Freshness: n.peer, NodeFailures: n.fleet, Alarms: n.fleet, Certificates: n.fleet, Connections: n.fleet, Events: n.fleet, Series: n.fleet, Snapshots: snapshots{n.peer}, Remover: n.peer, CheckIdentity: checkIdentity, Ready: n.ready,
 		Logger: part("api"), Audit: o.Logger.With("part", "audit"), Registerer: o.Registerer, Gatherer: o.Gatherer, Listen: o.Listen,
 		ClusterChecker: checker{upstream.NewChecker(guard)}, StoredSessions: storedSessions{commander: n.commander, tables: n.tables, fleet: n.fleet}, Rules: rules{n.tables}, Moves: n.moves,
-		DataDir: c.DataDir,
+		DataDir: c.DataDir, FleetHealth: n.fleet, RuleEffects: rules{n.tables},
 	})
 	if err != nil {
 		return nil, err
@@ -200,6 +202,12 @@ func (n *Node) Open(ctx context.Context) error {
 	}
 	n.wg.Go(func() { n.expiry.observe(duties) })
 	n.wg.Go(func() { n.peer.RunWhileLeader(duties, n.expiry.lead) })
+	n.wg.Go(func() { n.gateway.Monitor().Run(duties) })
+	judge := &outage.Judge{
+		Tables: n.tables, Propose: n.peer.Propose, AskSelf: n.gateway.Monitor().Answer, AskAll: n.fleet.GatherEvidence,
+		SetAlarm: n.peer.SetAlarm, Logger: n.log.With("part", "outage"),
+	}
+	n.wg.Go(func() { n.peer.RunWhileLeader(duties, judge.Lead) })
 	s := &standbys{tables: n.tables, proposer: n.peer, pulses: n.fleet.Pulses, alarm: func(text string) { n.peer.SetAlarm(peer.AlarmStandby, text) }, log: n.log.With("part", "standby")}
 	n.wg.Go(func() { n.peer.RunWhileLeader(duties, s.lead) })
 	n.wg.Go(func() { n.peer.RunWhileLeader(duties, n.moves.Lead) })

@@ -42,6 +42,16 @@ func (r rules) ForecastRules(ctx context.Context, list []fsm.Rule) (out client.R
 	return out, nil
 }
 
+// CountRuleEffect implements api.RuleEffects.
+func (r rules) CountRuleEffect(ctx context.Context, list []fsm.Rule, at int) (client.RuleEffect, error) {
+	id, err := route.ParseIdentity(r.tables.Topology().Settings.Identity)
+	if err != nil {
+		return client.RuleEffect{}, err
+	}
+	effect, err := route.CountEffect(ctx, r.tables, id, list, at)
+	return client.RuleEffect(effect), err
+}
+
 // originIn returns what a question says about the connection of a device.
 func originIn(q *client.ExplainQuery) route.KnownOrigin {
 	from := route.KnownOrigin{Listener: q.Listener, ServerName: q.ServerName}

@@ -122,6 +122,7 @@ func (p *pendingConn) reportAttempt(outcome string) {
 	if outcome != attemptDial && outcome != attemptLocal && p.attempt.node == p.decision.Home() {
 		p.declined = true
 	}
+	p.ignored = p.ignored || p.attempt.silent || outcome == attemptTimeout
 	switch outcome {
 	case attemptDial:
 		p.explainFailure(outcome)
@@ -132,7 +133,7 @@ func (p *pendingConn) reportAttempt(outcome string) {
 			p.g.health.Released(id) // devices over their quota must not keep the others from home; an answer costs them little time
 			return
 		}
-		p.g.health.Doubted(id)
+		p.g.health.Doubted(id, p.identifyDevice())
 	case attemptAccepted, attemptRefused:
 		if p.attempt.overdue {
 			p.g.health.Released(id) // a slow node is neither failing nor able to help devices of others
@@ -146,7 +147,7 @@ func (p *pendingConn) reportAttempt(outcome string) {
 			p.explainFailure(outcome)
 		}
 		if p.attempt.silent {
-			p.g.health.Doubted(id)
+			p.g.health.Doubted(id, p.identifyDevice())
 			return
 		}
 		p.g.health.Released(id)
@@ -209,7 +210,8 @@ func (p *pendingConn) explainFailure(outcome string) {
 	if u.resolved.IsValid() && !u.aboutDevice && outcome != attemptClosed { // a close may be about the device, too
 		p.g.brokers.Names.Demote(u.node.Address, u.resolved)
 	}
-	found, unknown := p.g.health.RecordCause(u.node.ID, outcome, outcome == attemptClosed, func() cause.Cause {
+	sent := u.sent && u.connected
+	found, unknown := p.g.health.RecordCause(u.node.ID, p.identifyDevice(), outcome, sent, func() cause.Cause {
 		return cause.Node(u.failureError(outcome), u.describeLink(cluster))
 	})
 	if unknown {

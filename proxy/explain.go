@@ -13,7 +13,7 @@ import (
 // Explain decides as for a real CONNECT and says why. It changes nothing and connects to no node.
 func (g *Gateway) Explain(ask route.ExplainRequest) route.Explanation {
 	e := route.Explain(g.views.complete(), ask, route.Gateway{
-		Device: g.tables.Device, MayPlace: g.mayPlace, Full: g.newDevices.Full, Health: g.health, Problem: g.health.Problem, Limit: g.cfg.MaxAttempts, Random: rand.Uint64(),
+		Device: g.tables.Device, MayPlace: g.mayPlace, Full: g.newDevices.Full, Health: g.health, Problem: g.monitor.Problem, Limit: g.cfg.MaxAttempts, Random: rand.Uint64(),
 		Choose: func(v *route.View, key fsm.DeviceKey, req *route.Request) route.Choice {
 			return g.explainChoice(v, key, req, &ask)
 		},

@@ -68,6 +68,7 @@ type Gateway struct {
 	sessions    *session.Table
 	traffic     *trafficCounters
 	evictions   *evict.Scheduler
+	monitor     *health.Monitor
 	pulses      *health.ClusterProber
 	steady      *health.Watcher
 	bindings    *bindingWriter
@@ -158,6 +159,7 @@ func New(cfg Config, o Options) (*Gateway, error) {
 	g.bindings.everywhere, g.ruleBinds.everywhere = o.Everywhere, o.Everywhere
 	g.views = &views{tables: o.Tables, log: o.Logger, changed: g.viewChanged()}
 	g.steady = health.NewWatcher(o.Tables, g.health, g.brokers.AcceptsDevices, func() { g.evictions.Wake() })
+	g.monitor = newMonitor(g)
 	g.pulses = health.NewClusterProber(o.Tables, g.brokers.AcceptsDevices)
 	g.evictions = evict.New(evict.Options{
 		Tables: o.Tables, Sessions: g.sessions, Nodes: g.steady, View: g.views.get,

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"log/slog"
 	"strings"
@@ -94,7 +95,9 @@ func TestClosedIsLoggedWhenItRepeats(t *testing.T) {
 		if n := log.count("reason=closed"); n != 0 {
 			t.Errorf("%d log lines after %d closes", n, i)
 		}
-		expectClosed(t, w.connect(packet3("a"), nil))
+		for range health.MaxDoubts { // retries of one device count once
+			expectClosed(t, w.connect(packet3(fmt.Sprint("device-", i)), nil))
+		}
 		if c := w.onlyFailure(); c.Reason != cause.Closed {
 			t.Errorf("%+v", c)
 		}

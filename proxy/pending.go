@@ -79,6 +79,8 @@ type pendingConn struct {
 	attempts    int  // attempts begun
 	declined    bool // the device's home answered, and did not accept it
 	closed      bool // a node closed the connection instead of answering the CONNECT
+	ignored     bool // a node left the device waiting
+	known       bool // the device has a record
 	closes      int  // nodes that did so, and serve other devices
 	attempt     attempt
 	lastRefusal []byte // the last CONNACK in which a node said that it cannot serve
@@ -265,6 +267,7 @@ func (p *pendingConn) finish(res result) {
 		p.logEnd(res)
 	}
 	p.noteRefusal(res)
+	p.reportRefusal(res)
 	p.dev.Close()
 	p.done(res)
 }

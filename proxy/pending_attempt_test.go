@@ -544,8 +544,14 @@ func TestNodeThatServesNobodyCools(t *testing.T) {
 	home := w.ringOrder("west", "a")[0]
 	node := w.FindNode("west", fsm.NodeName(home)).ID
 	brokers[home].setScript(func(v *brokerConn) { v.answer([]byte{0x20, 3, 0, 0x9C, 0}) })
-	for range health.MaxDoubts {
+	for range 2 * health.MaxDoubts {
 		w.connect(packet5("a"), accept5)
+		if w.gw.health.Cooling(node) {
+			t.Fatal("one device in a retry loop keeps the others from the node")
+		}
+	}
+	for _, key := range w.homed(home, health.MaxDoubts) {
+		w.connect(packet5(key), accept5)
 	}
 	eventually(t, "a cool-down", func() bool { w.connect(packet5("a"), accept5); return w.gw.health.Cooling(node) })
 	brokers[home].setScript(nil)

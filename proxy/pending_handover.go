@@ -41,6 +41,7 @@ func (p *pendingConn) handOver() {
 	}
 	p.dev.AllowSilence(time.Duration(keepAlive) * time.Second)
 	early, ls := p.early, p.ls
+	g.monitor.NoteAccepted(place.Cluster, place.Node, p.identifyDevice())
 	p.noteSession(string(u.node.Name))
 	p.attempt, p.admitted = attempt{}, false // the session owns both now
 	p.done(resultAccepted)

@@ -55,7 +55,7 @@ func (p *pendingConn) route(c *mqtt.Connect) bool {
 		p.refuse(result(route.NotReady))
 		return false
 	}
-	p.key = fsm.DeviceKey(key)
+	p.key, p.known = fsm.DeviceKey(key), req.Found
 	if p.clientID = string(p.key); p.clientID != string(c.ClientID) {
 		p.clientID = string(c.ClientID[:min(len(c.ClientID), maxShownID)])
 	}

@@ -86,6 +86,7 @@ func (g *Gateway) sessionEnded(s *session.Session, st relay.Stats, ending *sessi
 // noteLeft logs that a device is no longer connected, and returns the reason. One of its sockets may still linger.
 func (g *Gateway) noteLeft(s *session.Session, st relay.Stats, ending *session.Ending) string {
 	reason := nameEndReason(st)
+	g.reportEnd(s, st, ending)
 	g.noteEnd(s, reason, st.Cause, ending)
 	return reason
 }

@@ -316,7 +316,9 @@ func (b *takingBroker) serve(c net.Conn) {
 		return
 	}
 	b.mu.Lock()
-	b.packets = append(b.packets, packet)
+	if !bytes.Contains(packet, []byte(harness.ProbePrefix)) {
+		b.packets = append(b.packets, packet)
+	}
 	b.mu.Unlock()
 	answer := connack3(0)
 	if versionOf(packet) == 5 {

@@ -7,11 +7,13 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/test/harness"
 )
 
 // TestBytesArriveAsSent sends random bytes both ways behind a CONNECT and its CONNACK and compares what arrived by hash.
@@ -40,16 +42,14 @@ func TestBytesArriveAsSent(t *testing.T) {
 		var wg sync.WaitGroup
 		var atBroker [sha256.Size]byte
 		wg.Go(func() {
-			c, err := ln.Accept()
+			c, got, err := acceptDevice(ln, len(connect))
 			if err != nil {
 				t.Error(err)
 				return
 			}
 			defer c.Close()
-			_ = c.SetDeadline(time.Now().Add(journeyLimit))
-			got := make([]byte, len(connect))
-			if _, err := io.ReadFull(c, got); err != nil || !bytes.Equal(got, connect) {
-				t.Errorf("broker read CONNECT % x (%v), device sent % x", got, err, connect)
+			if !bytes.Equal(got, connect) {
+				t.Errorf("broker read CONNECT % x, device sent % x", got, connect)
 				return
 			}
 			var both sync.WaitGroup
@@ -108,5 +108,22 @@ func writeChunks(t *testing.T, c net.Conn, b []byte, seed uint64) {
 	}
 	if tc, ok := c.(*net.TCPConn); ok {
 		_ = tc.CloseWrite()
+	}
+}
+
+// acceptDevice returns the next connection that is not a probe, and its first n bytes.
+func acceptDevice(ln net.Listener, n int) (net.Conn, []byte, error) {
+	const idOffset = 14 // in a short CONNECT of MQTT 3.1.1
+	for {
+		c, err := ln.Accept()
+		if err != nil {
+			return nil, nil, err
+		}
+		_ = c.SetDeadline(time.Now().Add(journeyLimit))
+		got := make([]byte, n)
+		if _, err := io.ReadFull(c, got); err != nil || !strings.HasPrefix(harness.ProbePrefix, string(got[idOffset:])) {
+			return c, got, err
+		}
+		_ = c.Close()
 	}
 }

@@ -10,20 +10,28 @@ import (
 )
 
 func (a *app) healthCommand() *cobra.Command {
-	var ready bool
+	var ready, fleet bool
 	c := &cobra.Command{
 		Use: "health", Short: "Check whether a gateway answers, for container health checks", Args: cobra.NoArgs,
-		Long: "Check whether a gateway answers, or with --ready whether it is ready for devices. The exit code is 0 if so. It needs no token.",
+		Long: `Check whether a gateway answers, or with --ready whether it is ready for devices. The exit code is 0 if so. It needs no token.
+
+With --fleet, print one verdict on all gateways and broker clusters, and what needs attention. The exit code is 0 if
+the fleet is healthy. This needs the role read.`,
 	}
 	c.Flags().BoolVar(&ready, "ready", false, "check whether the gateway is ready for devices")
+	c.Flags().BoolVar(&fleet, "fleet", false, "check all gateways and broker clusters")
+	c.MarkFlagsMutuallyExclusive("ready", "fleet")
 	a.connectionFlags(c)
 	a.outputFlag(c)
 	c.RunE = a.verb(func(ctx context.Context, _ []string) error {
-		cl, err := a.connect(false)
+		cl, err := a.connect(fleet)
 		if err != nil {
 			return err
 		}
 		defer cl.Close()
+		if fleet {
+			return a.checkFleet(ctx, cl)
+		}
 		if !ready {
 			if err := cl.Health(ctx); err != nil {
 				return err

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/turnout-mqtt/turnout/api/client"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
@@ -59,6 +61,9 @@ func newGateway(t *testing.T, answers map[string][]answer) *gateway {
 	}
 	if _, own := answers["GET /v1/sessions:count"]; !own {
 		answers["GET /v1/sessions:count"] = ok(counts)
+	}
+	if _, own := answers["GET /v1/rules/pumps/effect"]; !own {
+		answers["GET /v1/rules/pumps/effect"] = ok(client.RuleEffect{})
 	}
 	g := &gateway{answers: answers}
 	g.Server = httptest.NewServer(g)

@@ -138,7 +138,7 @@ What an operator said about a single device (assign, pin, block) counts more. Wi
 		if err != nil {
 			return err
 		}
-		return a.printWrite(res, fmt.Sprintf("rule %s added", cell(args[0])))
+		return a.printRuleWrite(ctx, cl, res, args[0], "added")
 	})
 }
 
@@ -193,7 +193,7 @@ func (a *app) changeRule(ctx context.Context, cl *client.Client, name string, o 
 	if err != nil {
 		return err
 	}
-	return a.printWrite(res, fmt.Sprintf("rule %s %s", cell(name), done))
+	return a.printRuleWrite(ctx, cl, res, name, done)
 }
 
 func (a *app) ruleList() *cobra.Command {

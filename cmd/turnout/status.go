@@ -14,7 +14,7 @@ import (
 const maxShownFailures = 10
 
 func (a *app) statusCommand() *cobra.Command {
-	c := &cobra.Command{Use: "status", Short: "Show the state of one gateway and its tables", Args: cobra.NoArgs}
+	c := &cobra.Command{Use: "status", Short: "Show the state of one gateway and the health of the fleet", Args: cobra.NoArgs}
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {
 		s, err := cl.Status(ctx)
 		if err != nil {
@@ -43,6 +43,11 @@ func (a *app) statusCommand() *cobra.Command {
 		if s.Provisional {
 			fields = append(fields, field{"provisional", "the tables may be out of date, because no leader has answered since the start"})
 		}
+		h, err := cl.FleetHealth(ctx)
+		if err == nil {
+			return a.printFields(append(fields, describeFleet(h, maxShownFailures)...))
+		}
+		// A gateway of an older release has no verdict.
 		for _, alarm := range s.Alarms {
 			fields = append(fields, alarmFields("alarm", alarm)...)
 		}

@@ -361,7 +361,10 @@ func TestVerbs(t *testing.T) {
 		{"policy_show_ask", "policy show", "", map[string][]answer{"GET /v1/policy": ok(client.Policy{Policy: "ask", URL: "https://registry.example.com/turnout", Fallback: "weighted", TimeoutMS: 1500, Version: 5})}},
 		{"policy_set_ask", "policy set ask https://registry.example.com/turnout --fallback cluster --fallback-cluster west --ask-timeout 1s", "", map[string][]answer{"PUT /v1/policy": ok(written)}},
 		{"policy_set_weighted", "policy set weighted", "", map[string][]answer{"PUT /v1/policy": ok(written)}},
-		{"rule_add", "rule add pumps --client-id pump-* --source 10.0.0.0/8 --protocol 5.0 --cluster east --node e1 --before lab --wait all", "", map[string][]answer{"PUT /v1/rules/pumps": ok(written)}},
+		{"rule_add", "rule add pumps --client-id pump-* --source 10.0.0.0/8 --protocol 5.0 --cluster east --node e1 --before lab --wait all", "", map[string][]answer{
+			"PUT /v1/rules/pumps":        ok(written),
+			"GET /v1/rules/pumps/effect": ok(client.RuleEffect{Affected: 120, Moved: 80, Assigned: 30, Earlier: 2, Uncertain: 1}),
+		}},
 		{"rule_add_refuse", "rule add old --protocol 3.1 --refuse --position 1 --force", "", map[string][]answer{"PUT /v1/rules/old": ok(written)}},
 		{"rule_add_no_target", "rule add old --protocol 3.1", "", nil},
 		{"rule_add_all", "rule add all --cluster east", "", nil},
@@ -430,6 +433,14 @@ func TestVerbs(t *testing.T) {
 		}},
 		{"gateway_remove_two_names", "gateway remove twin", "", map[string][]answer{"GET /v1/gateways": ok(client.GatewayList{Items: []client.Gateway{{ID: "1-1", Name: "twin"}, {ID: "1-2", Name: "twin"}}})}},
 		{"status", "status", "", map[string][]answer{"GET /v1/status": ok(status)}},
+		{"status_fleet", "status", "", map[string][]answer{"GET /v1/status": ok(status), "GET /v1/health": ok(outage)}},
+		{"health_fleet", "health --fleet", "", map[string][]answer{"GET /v1/health": ok(client.FleetHealth{Verdict: "healthy"})}},
+		{"health_fleet_outage", "health --fleet", "", map[string][]answer{"GET /v1/health": ok(outage)}},
+		{"refusal_list_all", "refusal list --all", "", map[string][]answer{"GET /v1/connections": {
+			{body: client.ConnectionList{More: true}},
+			{body: client.ConnectionList{Items: []client.Connection{{ClientID: "older", Last: time.Unix(1, 0)}}, NextCursor: "7"}},
+			{body: client.ConnectionList{Items: []client.Connection{{ClientID: "newer", Last: time.Unix(2, 0)}}}},
+		}}},
 		{"status_alarms_elsewhere", "status", "", map[string][]answer{
 			"GET /v1/gateways": ok(gateways),
 			"GET /v1/status":   ok(client.Status{ID: "1-1", Leader: "1-2", Alarms: []client.Alarm{{Name: "no_leader", Text: "since 5 s"}, {Name: "webhook", Text: "no answer since 2030-01-02T03:04:05Z"}}}),
@@ -489,3 +500,9 @@ var status = client.Status{
 	NotReady: []string{"the gateway is draining"}, Provisional: true, Features: 2, Disk: &client.DiskUse{FreeBytes: 3e9, SizeBytes: 40e9},
 	Alarms: []client.Alarm{{Name: "disk_full", Text: "7.5% left on the file system of data_dir", Remedy: "Free space."}},
 }
+
+var outage = client.FleetHealth{Verdict: "unhealthy", Problems: []client.HealthProblem{
+	{Kind: "alarm", Alarm: "cluster_down", Gateways: []string{"gw-1"}, Text: "the cluster west has no usable node"},
+	{Kind: "gateway", Gateways: []string{"gw-3"}, Text: "the gateway does not answer", Remedy: "Start it."},
+	{Kind: "node", Cluster: "west", Node: "w1", Gateways: []string{"gw-1", "gw-2"}, Text: "connection refused"},
+}}

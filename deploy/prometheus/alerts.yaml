@@ -421,6 +421,27 @@ groups:
           summary: "A move of devices has stopped itself"
           description: "Devices that have moved stay where they are. GET /v1/moves has the cause."
           runbook: docs/alerts.md#turnoutmovestopped
+      - alert: TurnoutClusterDown
+        expr: turnout_alarm{alarm="cluster_down"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "A broker cluster has no usable node"
+          description: "Its devices cannot connect. turnout status names the cluster."
+          runbook: docs/alerts.md#turnoutclusterdown
+      - alert: TurnoutClusterRefusing
+        expr: turnout_alarm{alarm="cluster_refusing"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "A broker cluster refuses most of its known devices"
+          description: "Its nodes answer, but devices get no sessions. turnout status names the cluster."
+          runbook: docs/alerts.md#turnoutclusterrefusing
+      - alert: TurnoutSessionsLost
+        expr: turnout_alarm{alarm="sessions_lost"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "A broker cluster lost most of its sessions"
+          description: "Nobody ordered that, and the devices are not back. turnout status names the cluster."
+          runbook: docs/alerts.md#turnoutsessionslost
       - alert: TurnoutStandby
         expr: turnout_alarm{alarm="standby"} == 1
         labels: {severity: critical}

@@ -7,8 +7,13 @@ import (
 	"github.com/turnout-mqtt/turnout/node/peer"
 )
 
+type alarmsRequest struct {
+	Failures bool `cbor:"1,keyasint,omitempty"` // older releases ignore it
+}
+
 type alarmsReply struct {
-	Alarms []alarm `cbor:"1,keyasint,omitempty"`
+	Alarms   []alarm       `cbor:"1,keyasint,omitempty"`
+	Failures []nodeFailure `cbor:"2,keyasint,omitempty"` // at most maxPage
 }
 
 // alarm is a peer.Alarm as gateways send it to each other.
@@ -17,16 +22,22 @@ type alarm struct {
 	Text string `cbor:"2,keyasint"`
 }
 
-func (f *Fleet) answerAlarms(context.Context, struct{}) (out alarmsReply, _ error) {
+func (f *Fleet) answerAlarms(_ context.Context, r alarmsRequest) (out alarmsReply, _ error) {
 	for _, a := range f.alarms() {
 		out.Alarms = append(out.Alarms, alarm(a))
+	}
+	if r.Failures {
+		failures := f.listOwnFailures()
+		for _, x := range failures[:min(len(failures), maxPage)] {
+			out.Failures = append(out.Failures, newNodeFailure(x))
+		}
 	}
 	return out, nil
 }
 
 // ListAlarms implements api.Alarms.
 func (f *Fleet) ListAlarms(ctx context.Context) client.AlarmList {
-	answers, missing := askAll[alarmsReply](ctx, &f.gateways, callAlarms, struct{}{})
+	answers, missing := askAll[alarmsReply](ctx, &f.gateways, callAlarms, alarmsRequest{})
 	topo, out := f.tables.Topology(), client.AlarmList{Items: []client.GatewayAlarm{}, Coverage: coverage(missing)}
 	for _, a := range answers {
 		for _, x := range a.reply.Alarms {

@@ -119,7 +119,7 @@ func (f *Fleet) conditions() map[condition]event {
 		out[condition{kind: "alarm", name: a.Name}] = event{kind: "alarm", state: "on", Entry: connlog.Entry{Reason: a.Name, Text: a.Text}}
 	}
 	topo := f.tables.Topology()
-	for _, x := range f.entrance.NodeFailures() {
+	for _, x := range f.listOwnFailures() {
 		if c := topo.ClusterOfNode(x.Node); c != nil {
 			n, _ := c.Node(x.Node)
 			out[condition{kind: "node", node: x.Node}] = event{kind: "node", state: "failing", Entry: connlog.Entry{

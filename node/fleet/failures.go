@@ -38,7 +38,7 @@ func (f *Fleet) answerFailures(_ context.Context, r failuresRequest) (failuresRe
 	if c == nil {
 		return out, nil
 	}
-	for _, x := range f.entrance.NodeFailures() {
+	for _, x := range f.listOwnFailures() {
 		if _, member := c.Node(x.Node); member && len(out.Failures) < maxPage {
 			out.Failures = append(out.Failures, newNodeFailure(x))
 		}
@@ -50,7 +50,7 @@ func (f *Fleet) answerFailures(_ context.Context, r failuresRequest) (failuresRe
 func (f *Fleet) NodeFailures() []client.NodeFailure {
 	topo := f.tables.Topology()
 	var out []client.NodeFailure
-	for _, x := range f.entrance.NodeFailures() {
+	for _, x := range f.listOwnFailures() {
 		if j, ok := newNodeFailure(x).json(topo, ""); ok {
 			out = append(out, j)
 		}

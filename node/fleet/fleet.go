@@ -12,6 +12,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/series"
 	"github.com/turnout-mqtt/turnout/proxy"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
+	"github.com/turnout-mqtt/turnout/proxy/health"
 )
 
 // Names of the calls between gateways, see [peer.Options].
@@ -49,6 +50,7 @@ type Fleet struct {
 	alarms       func() []peer.Alarm
 	pulses       func() []proxy.Pulse        // nil: nobody looks
 	certificates func() []client.Certificate // may be nil
+	monitor      *health.Monitor             // may be nil
 	history      *series.History
 	epoch        uint32 // of this process, never 0
 
@@ -87,6 +89,7 @@ func (f *Fleet) Calls() map[string]peer.Call {
 		callFailures: answerWith(f.answerFailures), callCount: answerWith(f.answerCount), callAlarms: answerWith(f.answerAlarms),
 		callConnections: answerWith(f.answerConnections), callEvents: answerWith(f.answerEvents), callSeries: answerWith(f.answerSeries),
 		callDepartures: answerWith(f.answerDepartures), callFarewell: answerWith(f.answerFarewell),
+		callEvidence:     answerWith(f.answerEvidence),
 		callCertificates: answerWith(f.answerCertificates), callDevices: answerWith(f.answerDevices), callPulses: answerWith(f.answerPulses),
 	}
 }

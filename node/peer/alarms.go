@@ -45,6 +45,11 @@ const (
 	AlarmMove         = "move"                   // a move of devices has stopped itself
 	AlarmStandby      = "standby"                // the standby of a cluster has its devices; only the leader says so
 	AlarmRegistry     = "registry"               // the registry of the policy ask does not say where devices belong
+
+	// Only the leader raises these.
+	AlarmClusterDown     = "cluster_down"     // no gateway can use any node of a cluster
+	AlarmClusterRefusing = "cluster_refusing" // a cluster refuses most of its known devices
+	AlarmSessionsLost    = "sessions_lost"    // a cluster lost most of its sessions without an order
 )
 
 // SetAlarm puts an alarm of another part on, or changes its text; an empty text takes it off.

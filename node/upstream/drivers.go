@@ -35,20 +35,26 @@ func (unknownDriver) Members(context.Context, []fsm.Node) ([]driver.Member, erro
 	return nil, driver.BadAnswer("this gateway does not know the cluster's driver")
 }
 
-// staticDriver takes the operator's address table for the member list. It does not look at the nodes: whether one answers
-// is found out by the gateways that dial it.
+// staticDriver takes the operator's address table for the member list. It does not look at the nodes: package outage
+// does, and a node that it has marked down stays so until its address changes.
 type staticDriver struct {
 	spec fsm.ClusterSpec
 }
 
 // Members implements Driver.
-func (d staticDriver) Members(context.Context, []fsm.Node) ([]driver.Member, error) {
+func (d staticDriver) Members(_ context.Context, stored []fsm.Node) ([]driver.Member, error) {
 	if len(d.spec.Addresses) == 0 {
 		return nil, driver.BadAnswer("the address table is empty")
 	}
+	states := map[fsm.NodeName]fsm.NodeState{}
+	for _, n := range stored {
+		if n.State == fsm.NodeDown && n.Address == d.spec.Addresses[n.Name] {
+			states[n.Name] = n.State
+		}
+	}
 	out := make([]driver.Member, 0, len(d.spec.Addresses))
 	for name, address := range d.spec.Addresses {
-		out = append(out, driver.Member{Name: name, State: fsm.NodeUp, Address: address})
+		out = append(out, driver.Member{Name: name, State: cmp.Or(states[name], fsm.NodeUp), Address: address})
 	}
 	slices.SortFunc(out, func(a, b driver.Member) int { return cmp.Compare(a.Name, b.Name) })
 	return out, nil

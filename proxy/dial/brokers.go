@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/cause"
 )
 
 // Brokers is what all connections to broker nodes on behalf of devices share. upstream.allow does not limit them.
@@ -26,15 +27,35 @@ func NewBrokers(sources []netip.Addr, now func() time.Time) *Brokers {
 // AcceptsDevices probes a node in the way that devices reach it. A refusal is fine, since the probe has no password,
 // unless it says that the node cannot serve.
 func (b *Brokers) AcceptsDevices(ctx context.Context, c *fsm.Cluster, n fsm.Node) bool {
-	target := Target{Address: n.Address, ProxyHeader: c.Spec.ProxyProtocol != fsm.ProxyNone}
-	if c.Spec.TLS != nil {
+	why, _ := b.CheckNode(ctx, c, n, ProbeTimeout)
+	return why.Reason == ""
+}
+
+// CheckNode probes like AcceptsDevices and returns why the node cannot serve: the zero Cause if it can. unclear means
+// that the failure may be the node's way to refuse a client without credentials, or the fault of this gateway.
+func (b *Brokers) CheckNode(
+	ctx context.Context, c *fsm.Cluster, n fsm.Node, timeout time.Duration,
+) (why cause.Cause, unclear bool) {
+	target := Target{Address: n.Address, ProxyHeader: c.Spec.ProxyProtocol != fsm.ProxyNone, Timeout: timeout}
+	link := cause.Link{Address: n.Address, ProxyHeader: target.ProxyHeader, TLS: c.Spec.TLS != nil}
+	if link.TLS {
+		link.ServerName = c.Spec.TLS.ServerName
 		var err error
 		if target.TLS, err = b.TLS.Config(c.ID, *c.Spec.TLS, n.Address); err != nil {
-			return false
+			return cause.Node(&cause.CAError{Err: err}, link), false
 		}
 	}
-	connack, _, err := Dialer(b.dialTCP).Probe(ctx, target)
-	return err == nil && !connack.CannotServe()
+	connack, step, err := Dialer(b.dialTCP).Probe(ctx, target)
+	if err == nil && !connack.CannotServe() {
+		return cause.Cause{}, false
+	}
+	if err == nil {
+		err = cause.ErrCannotServe
+	}
+	link.Step = step
+	why = cause.Node(err, link)
+	dropped := why.Reason == cause.Closed && step == cause.Asking
+	return why, dropped || why.Reason == cause.CannotServe || why.Reason == cause.Resources
 }
 
 // dialTCP connects to whichever address of a node answers first.

@@ -5,6 +5,7 @@
 package dial
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -26,7 +27,8 @@ const ProbeTimeout = 3 * time.Second
 type Target struct {
 	Address     string // "host:port"
 	ProxyHeader bool
-	TLS         *tls.Config // nil: plain TCP
+	TLS         *tls.Config   // nil: plain TCP
+	Timeout     time.Duration // of a probe; 0: ProbeTimeout
 }
 
 // Dialer opens a TCP connection, like [net.Dialer.DialContext]. Its methods add the further steps.
@@ -59,7 +61,7 @@ func (d Dialer) Connect(ctx context.Context, t Target) (net.Conn, cause.Step, er
 // Probe sends a CONNECT of MQTT 3.1.1 with a clean session, no password and a client identifier that no device has.
 // It returns the CONNACK, which may be a refusal, or the step that failed.
 func (d Dialer) Probe(ctx context.Context, t Target) (mqtt.Connack, cause.Step, error) {
-	ctx, cancel := context.WithTimeout(ctx, ProbeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(t.Timeout, ProbeTimeout))
 	defer cancel()
 	conn, step, err := d.Connect(ctx, t)
 	if err != nil {

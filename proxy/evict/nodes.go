@@ -93,7 +93,7 @@ func (l *leavingNodes) checkDrained(c *candidate) (decision, bool) {
 	return d, true
 }
 
-// otherNodeAnswers probes the nodes that take the devices of a drain. Nobody else knows whether static nodes are up.
+// otherNodeAnswers probes the nodes that take the devices of a drain. Their state in the tables lags behind.
 func otherNodeAnswers(c *candidate, _ *decision, nodes Nodes, watch map[fsm.NodeID]fsm.ClusterID) (answers bool) {
 	cluster := c.topo.ClusterOfNode(c.Place.Node)
 	for i := 0; cluster != nil && i < len(cluster.Nodes); i++ {

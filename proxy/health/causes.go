@@ -28,19 +28,20 @@ const (
 // the log.
 type nodeCause struct {
 	NodeFailure
-	outcome  string    // result of the attempt
-	made     time.Time // when Cause was made
-	over     bool      // the node has served a device since
-	inARow   int       // failures without a success
-	logged   cause.Reason
-	loggedAt time.Time
+	outcome     string    // result of the attempt
+	made        time.Time // when Cause was made
+	over        bool      // the node has served a device since
+	devices     deviceSet // that failed since the last success
+	maybeDevice bool      // the cause may lie with the device
+	logged      cause.Reason
+	loggedAt    time.Time
 }
 
 // RecordCause keeps why an attempt failed. describe is called only if the cause may be another one than at the last
-// failure. It reports whether to log it: once for each cause, and a close before the CONNACK (closed) only when it
-// repeats, because that may be about one device.
+// failure. It reports whether to log it: once for each cause, and one that may lie with the device only when
+// several devices have failed. sent is whether the node had the device's CONNECT.
 func (h *Tracker) RecordCause(
-	id fsm.NodeID, outcome string, closed bool, describe func() cause.Cause,
+	id fsm.NodeID, device uint64, outcome string, sent bool, describe func() cause.Cause,
 ) (cause.Cause, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -51,17 +52,17 @@ func (h *Tracker) RecordCause(
 		h.causes[id] = c
 	}
 	if c.over {
-		c.over, c.inARow = false, 0
+		c.over, c.devices = false, nil
 		h.standing++
 		h.updateCounts()
 	}
-	if c.outcome != outcome || c.inARow == 0 || now.Sub(c.made) >= causeFresh {
+	if c.outcome != outcome || len(c.devices) == 0 || now.Sub(c.made) >= causeFresh {
 		c.outcome, c.made, c.Cause = outcome, now, describe()
 	}
 	c.Node, c.At = id, now
-	c.inARow++
-	if closed && c.Cause.Reason == cause.Closed && c.inARow < MaxDoubts ||
-		c.logged == c.Cause.Reason && now.Sub(c.loggedAt) < causeRepeat {
+	c.devices.addDevice(device)
+	c.maybeDevice = sent && c.Cause.Reason != cause.NeedsTLS && c.Cause.Reason != cause.WantsCertificate
+	if c.maybeDevice && !c.devices.isFull() || c.logged == c.Cause.Reason && now.Sub(c.loggedAt) < causeRepeat {
 		return cause.Cause{}, false
 	}
 	c.logged, c.loggedAt = c.Cause.Reason, now
@@ -75,7 +76,7 @@ func (h *Tracker) ServesNobody(id fsm.NodeID) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	c := h.causes[id]
-	return c != nil && !c.over && c.inARow >= MaxDoubts
+	return c != nil && !c.over && c.devices.isFull()
 }
 
 // markRecovered notes that a node has served a device. The caller holds h.mu.
@@ -122,4 +123,17 @@ func (h *Tracker) Problem(id fsm.NodeID) string {
 		return c.Cause.Text
 	}
 	return ""
+}
+
+// standingCauses returns a copy of what Failures is made from.
+func (h *Tracker) standingCauses() map[fsm.NodeID]nodeCause {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	out := map[fsm.NodeID]nodeCause{}
+	for id, c := range h.causes {
+		if !c.over {
+			out[id] = *c
+		}
+	}
+	return out
 }

@@ -1,11 +1,13 @@
 // Package health knows which broker nodes work, as this gateway sees them. Nothing in it is replicated.
 //
 // [Tracker] learns from the attempts of devices. Where no device tries, probes do: [Watcher] probes the nodes that
-// sessions are waiting to move to, and [ClusterProber] the clusters that have a standby.
+// sessions are waiting to move to, and [ClusterProber] the clusters that have a standby. [Monitor] gathers the evidence
+// for node states and alarms.
 package health
 
 import (
 	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -47,13 +49,24 @@ type Tracker struct {
 
 // nodeState is a node whose last attempt failed or took too long, or that recovered a short time ago.
 type nodeState struct {
-	doubts       int           // attempts in a row that may have failed because of the device
+	doubts       deviceSet     // devices in a row whose attempts may have failed because of themselves
 	slow         bool          // a device waited for it in vain until its deadline
 	failures     int           // 0: no cool-down yet, only doubts
 	coolingUntil time.Time     // end of the cool-down
 	probing      bool          // one attempt after the cool-down is under way
 	recovered    time.Time     // when it served a device again; zero while it is failing
 	limiter      *rate.Limiter // of the slow start
+}
+
+// deviceSet has the hashes of up to MaxDoubts different devices.
+type deviceSet []uint64
+
+func (s deviceSet) isFull() bool { return len(s) == MaxDoubts }
+
+func (s *deviceSet) addDevice(device uint64) {
+	if !s.isFull() && !slices.Contains(*s, device) {
+		*s = append(*s, device)
+	}
 }
 
 // admitInSlowStart reports whether a node that has recovered takes one more device now.
@@ -146,7 +159,7 @@ func (h *Tracker) endSlowStarts(now time.Time) {
 			if h.slowStartEnd.IsZero() || end.Before(h.slowStartEnd) {
 				h.slowStartEnd = end
 			}
-		case a.doubts > 0, a.slow:
+		case len(a.doubts) > 0, a.slow:
 			a.recovered = time.Time{}
 		default:
 			delete(h.nodes, id)
@@ -169,7 +182,7 @@ func (h *Tracker) Succeeded(id fsm.NodeID) {
 	case a == nil:
 		return
 	case !a.recovered.IsZero():
-		a.doubts, a.slow = 0, false
+		a.doubts, a.slow = nil, false
 		return
 	case a.failures > 0:
 		*a = nodeState{recovered: h.now()}
@@ -184,12 +197,12 @@ func (h *Tracker) Succeeded(id fsm.NodeID) {
 
 // Doubted ends an attempt in which the node accepted the connection and did not serve the device. That may be about
 // this one device, for example because an authenticator hangs on its password. One such device must not keep others
-// away from their home, so only MaxDoubts in a row count as a failure.
-func (h *Tracker) Doubted(id fsm.NodeID) {
+// away from their home, so only MaxDoubts different ones in a row count as a failure.
+func (h *Tracker) Doubted(id fsm.NodeID, device uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	a := h.stateOf(id)
-	if a.doubts++; a.failures > 0 || a.doubts >= MaxDoubts {
+	if a.doubts.addDevice(device); a.failures > 0 || a.doubts.isFull() {
 		h.startCoolDown(a)
 	}
 	h.updateCounts()
@@ -229,7 +242,7 @@ func (h *Tracker) startCoolDown(a *nodeState) {
 func (h *Tracker) updateCounts() {
 	failing := 0
 	for _, a := range h.nodes {
-		if a.recovered.IsZero() && a.doubts+a.failures > 0 {
+		if a.recovered.IsZero() && len(a.doubts)+a.failures > 0 {
 			failing++
 		}
 	}

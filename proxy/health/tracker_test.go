@@ -91,15 +91,15 @@ func TestSlowStartEndsByItself(t *testing.T) {
 
 func TestFailureEndsSlowStart(t *testing.T) {
 	h, now := recovering(t)
-	h.Doubted(1)
-	h.Doubted(1)
+	h.Doubted(1, 0)
+	h.Doubted(1, 1)
 	h.Succeeded(1)
-	h.Doubted(1)
+	h.Doubted(1, 2)
 	if h.Cooling(1) || !h.Allow(1) {
 		t.Error("doubts that were not in a row are a failure")
 	}
-	h.Doubted(1)
-	h.Doubted(1)
+	h.Doubted(1, 3)
+	h.Doubted(1, 4)
 	if !h.Cooling(1) || h.failing.Load() != 1 {
 		t.Error("three doubts in a row are no failure")
 	}
@@ -123,13 +123,13 @@ func TestFailureEndsSlowStart(t *testing.T) {
 // TestDoubtDuringSlowStart has the doubt outlive the slow start.
 func TestDoubtDuringSlowStart(t *testing.T) {
 	h, now := recovering(t)
-	h.Doubted(1)
+	h.Doubted(1, 5)
 	*now = now.Add(slowStart)
 	if !h.Allow(1) || h.failing.Load() != 1 {
 		t.Error("the slow start does not end, or the doubt is forgotten")
 	}
-	h.Doubted(1)
-	h.Doubted(1)
+	h.Doubted(1, 6)
+	h.Doubted(1, 7)
 	if !h.Cooling(1) {
 		t.Error("three doubts in a row are no failure")
 	}

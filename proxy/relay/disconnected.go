@@ -81,3 +81,6 @@ func (s *Session) vanished(err error) {
 		s.closing.err = err
 	}
 }
+
+// SentDisconnect reports whether the device left with a DISCONNECT. On the loop only.
+func (s *Session) SentDisconnect() bool { return s.disconnected() }

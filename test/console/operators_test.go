@@ -64,7 +64,7 @@ func TestBrokenNode(t *testing.T) {
 	s.refused("meter-1", 1)
 	b := newBrowser(t, s.ctx, s.fleet.Gateways()[0].URL(), desktop)
 	b.open("")
-	b.sees("lab: l1", "Connection refused", "Start the node")
+	b.sees("lab: l1", "Connection refused", "Start the node", "The fleet is unhealthy", "lab has no usable node")
 	b.open("/clusters")
 	b.sees("0 of 1 up", "connection refused")
 	b.open("/clusters/lab")
@@ -94,7 +94,8 @@ func TestRules(t *testing.T) {
 				b.types("Client ID", name[:3]+"*")
 				b.chooses("Cluster", "east")
 				b.clicks("Add")
-				b.sees(name + " is added")
+				assigned := map[string]int{"pumps": 3}[name]
+				b.sees(name+" is added", "It affects 0 recorded devices", fmt.Sprintf("not affect %d assigned", assigned))
 			}
 			order := func(want ...string) {
 				t.Helper()

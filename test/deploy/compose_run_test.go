@@ -186,7 +186,7 @@ func TestComposeGatewaysRun(t *testing.T) {
 		s.waitFor(name, "readiness", any, "health", "--ready")
 	}
 	s.waitFor(all[0], "three voters", voters(3), "gateway", "list", "--output", "json")
-	s.waitFor(all[0], "a new cluster", any, "cluster", "add", "lab", "--node", "l1=10.1.2.3:1883", "--wait", "all")
+	s.waitFor(all[0], "a new cluster", any, "cluster", "add", "lab", "--node", "l1=127.0.0.1:1", "--wait", "all")
 	eventually(t, s.ctx, "a scheduled backup", func() (bool, string) {
 		out, err := run(s.ctx, "", "docker", "exec", s.container(all[1]), "turnout", "snapshot", "list", "/backup")
 		return err == nil && strings.Contains(out, " ok"), out

@@ -2,6 +2,7 @@ package harness
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -137,6 +138,9 @@ func (b *Broker) Wills() []Message {
 }
 
 func (b *Broker) addRecord(r Record) {
+	if strings.HasPrefix(r.ClientID, ProbePrefix) {
+		return
+	}
 	r.Node = b.name
 	r.Time = time.Now()
 	b.mu.Lock()
@@ -167,3 +171,6 @@ func sortedKeys[V any](m map[string]V) []string {
 	slices.Sort(keys)
 	return keys
 }
+
+// ProbePrefix begins the client identifiers of the gateways' probes. Brokers answer them, but record only devices.
+const ProbePrefix = "turnout-probe-"

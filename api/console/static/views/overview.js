@@ -4,7 +4,7 @@ import { chart } from '../chart.js'
 import { count, number, span } from '../format.js'
 import { follow } from '../live.js'
 import { at, figure, head, partial, section, sentence, status, table } from '../ui.js'
-import { gatewayState, nodesInWords, onStandby, reasonColor, remedy, resultName, troubleText } from '../words.js'
+import { gatewayState, nodesInWords, reasonColor, remedy, resultName, troubleText } from '../words.js'
 import { nodesOf, sessionsOf } from './clusters.js'
 
 const pause = 10 // seconds between two looks
@@ -20,26 +20,22 @@ export async function open(page) {
     h('div', { class: 'columns' }, section('Clusters', clusters), section('Gateways', gateways)))
 
   async function load() {
-    const [alarms, counts, clusterList, gatewayList, reasons, series] = await Promise.all([
-      page.get('/v1/alarms'), page.get('/v1/sessions:count'), page.get('/v1/clusters'), page.get('/v1/gateways'),
+    const [fleet, counts, clusterList, gatewayList, reasons, series] = await Promise.all([
+      page.get('/v1/health'), page.get('/v1/sessions:count'), page.get('/v1/clusters'), page.get('/v1/gateways'),
       page.get('/v1/connections:count', { event: 'refused', since: '1h' }), page.get('/v1/series', { series: 'sessions,connects,connack_time' }),
     ])
     gatewayList.items.sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
     const nodes = await nodesOf(page, clusterList.items)
     const names = Object.fromEntries(gatewayList.items.map(g => [g.id, g.name]))
-    const troubles = [
-      ...alarmTroubles(alarms.items, names),
-      ...gatewayList.items.filter(g => ['failed', 'left'].includes(g.liveness)).map(g => ['bad', g.name, `the gateway ${g.liveness === 'left' ? 'has stopped' : 'cannot be reached'}`, 'Start it, or remove it if it is gone for good.']),
-      ...clusterList.items.flatMap(c => clusterTroubles(c, nodes[c.name], alarms.items)),
-    ]
-    replace(health, troubles.length === 0 ? status('ok', 'Everything is healthy')
-      : [h('h2', `${count(troubles.length, 'thing needs', 'things need')} attention`), h('ul', troubles.map(([kind, where, text, todo]) => h('li', status(kind, where), h('div', h('p', sentence(text)), todo ? h('p', { class: 'todo' }, todo) : null))))],
+    const troubles = fleet.problems.map(describeProblem)
+    replace(health, fleet.verdict === 'healthy' ? status('ok', 'Everything is healthy')
+      : [h('h2', `The fleet is ${fleet.verdict}: ${count(troubles.length, 'thing needs', 'things need')} attention`), h('ul', troubles.map(([kind, where, text, todo]) => h('li', status(kind, where), h('div', h('p', sentence(text)), todo ? h('p', { class: 'todo' }, todo) : null))))],
     partial(counts, names))
     drawSeries(series)
     drawFigures(counts, series, clusterList)
     replace(refused, reasons.groups.length === 0 ? h('p', { class: 'muted empty' }, 'No device was refused.')
       : h('ul', { class: 'ranking' }, reasons.groups.slice(0, 6).map(g => h('li', h('a', { href: at`/refusals` + '?reason=' + encodeURIComponent(g.value) }, resultName(g.value)),
-        h('span', { class: 'number' }, count(g.count, 'time')), h('p', { class: 'muted' }, remedy(g.value))))))
+        h('span', { class: 'number' }, `${count(g.devices, 'device')}, ${count(g.count, 'time')}`), h('p', { class: 'muted' }, remedy(g.value))))))
     replace(clusters, table('Clusters', [
       { name: 'Cluster', cell: c => h('a', { href: at`/clusters/${c.name}` }, c.name) },
       { name: 'Nodes', cell: c => status(...nodesInWords(nodes[c.name])) },
@@ -77,19 +73,13 @@ export async function open(page) {
   await page.every(pause, load)
 }
 
-// alarmTroubles names the gateways of an alarm together if it is the same on each: without a leader, all of them say so.
-function alarmTroubles(alarms, names) {
-  return Object.values(Object.groupBy(alarms, a => a.name + a.text.replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, ''))) // each gateway has its own time
-    .map(same => ['bad', same.map(a => a.gateway_name || names[a.gateway] || a.gateway).sort().join(', '), same[0].text, same[0].name === 'move' ? h('a', { href: at`/moves` }, same[0].remedy) : same[0].remedy])
-}
-
-function clusterTroubles(cluster, nodes, alarms) {
-  const where = node => h('a', { href: at`/clusters/${cluster.name}` }, node ? `${cluster.name}: ${node.name}` : cluster.name), start = 'Start the node, or check the network to it.'
-  const found = cluster.on_standby && !alarms.some(a => a.name === 'standby') ? [['bad', where(), onStandby(cluster)]] : []
-  if (cluster.trouble) found.push(['warn', where(), troubleText(cluster.trouble)])
-  for (const n of nodes) {
-    if (n.failure) found.push(['bad', where(n), n.failure.text, ['connection_refused', 'no_route'].includes(n.failure.reason) ? start : null])
-    else if (n.state === 'down' || n.state === 'suspect') found.push(['warn', where(n), 'the node is down; its devices use other nodes of the cluster until it is back', start])
-  }
-  return found
+// describeProblem returns the colour, place, text and remedy of a problem of the fleet.
+function describeProblem(p) {
+  const where = p.cluster ? h('a', { href: at`/clusters/${p.cluster}` }, p.node ? `${p.cluster}: ${p.node}` : p.cluster)
+    : p.gateways?.join(', ') || 'This gateway'
+  if (p.kind === 'discovery') return ['warn', where, troubleText(p.text)]
+  const link = { move: at`/moves`, cluster_down: at`/clusters`, cluster_refusing: at`/refusals` }[p.alarm]
+  const aboutBrokers = ['cluster_down', 'cluster_refusing', 'sessions_lost'].includes(p.alarm)
+  const todo = link ? h('a', { href: link }, p.remedy) : p.remedy
+  return [p.alarm ? 'bad' : 'warn', aboutBrokers ? 'Brokers' : where, p.text, todo]
 }

@@ -103,7 +103,9 @@ export async function open(page) {
       async submit(v) {
         const name = old?.name || v.name
         await call('PUT', url`/v1/rules/${name}`, { body: rule(v), version: old?.version, create: !old, query: { force: true } })
-        notice(`${name} is ${old ? 'changed' : 'added'}`)
+        const counted = await page.get(url`/v1/rules/${name}/effect`, { consistency: 'strong' })
+          .then(describeCounts, () => 'Its devices could not be counted.') // the rule is stored either way
+        notice(`${name} is ${old ? 'changed' : 'added'}. ${counted}`)
         await load()
       },
     })
@@ -138,6 +140,13 @@ function effect(changes, name) {
   for (const hidden of changes.hidden || []) parts.push(`${hidden.name} could never apply, because ${hidden.by} matches the same devices before it`)
   parts.push(...changes.warnings || [])
   return parts.length ? parts.join('; ') + (d.moved || d.refused ? '. This happens when they connect next' : '') : null
+}
+
+// describeCounts says which recorded devices a stored rule affects.
+function describeCounts(e) {
+  const maybe = e.uncertain ? `, and maybe ${count(e.uncertain, 'other')}` : ''
+  const exempt = count(e.assigned, 'assigned, pinned or blocked device')
+  return `It affects ${count(e.affected, 'recorded device')}${maybe}. It will not affect ${exempt}.`
 }
 
 function inWords(match) {

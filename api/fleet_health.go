@@ -1,0 +1,23 @@
+package api
+
+import (
+	"context"
+
+	"github.com/turnout-mqtt/turnout/api/client"
+)
+
+// FleetHealth gives one verdict on all gateways and broker clusters.
+type FleetHealth interface {
+	// JudgeFleet returns within seconds, whatever the gateways do.
+	JudgeFleet(ctx context.Context) client.FleetHealth
+}
+
+func (a *API) registerFleetHealth() {
+	register(a, RoleRead, get("get-fleet-health", "/v1/health", "Get one verdict on all gateways and broker clusters"),
+		func(ctx context.Context, _ *struct{}) (*answer[client.FleetHealth], error) {
+			if a.fleetHealth == nil {
+				return nil, ErrUnreachable
+			}
+			return list(a.tables.Index(), a.fleetHealth.JudgeFleet(ctx)), nil
+		})
+}

@@ -1,0 +1,52 @@
+package main
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/turnout-mqtt/turnout/api/client"
+)
+
+// checkFleet prints the verdict on the fleet, and fails unless it is healthy.
+func (a *app) checkFleet(ctx context.Context, cl *client.Client) error {
+	h, err := cl.FleetHealth(ctx)
+	if err != nil {
+		return err
+	}
+	if a.output == outputJSON {
+		err = a.printJSON(h)
+	} else {
+		err = a.printFields(describeFleet(h, len(h.Problems)))
+	}
+	if err == nil && h.Verdict != client.VerdictHealthy {
+		return fmt.Errorf("the fleet is %s", cell(h.Verdict))
+	}
+	return err
+}
+
+// describeFleet returns the verdict and the problems, but no more than maxNodes problems of nodes.
+func describeFleet(h client.FleetHealth, maxNodes int) []field {
+	fields, nodes := []field{{"fleet", h.Verdict}}, 0
+	for _, p := range h.Problems {
+		f := field{p.Kind + " problem", p.Text}
+		switch {
+		case p.Alarm != "":
+			f = field{"alarm", p.Alarm + ": " + p.Text}
+		case p.Node != "":
+			if nodes++; nodes > maxNodes {
+				continue
+			}
+			f.value = fmt.Sprintf("%s of %s: %s", cell(p.Node), cell(p.Cluster), p.Text)
+		case p.Cluster != "":
+			f.value = cell(p.Cluster) + ": " + p.Text
+		}
+		if len(p.Gateways) > 0 {
+			f.value += " (" + cells(p.Gateways) + ")"
+		}
+		fields = append(fields, f, field{"what to do", p.Remedy})
+	}
+	if more := nodes - maxNodes; more > 0 {
+		fields = append(fields, field{"node problems", fmt.Sprintf("%d more; turnout health --fleet lists them", more)})
+	}
+	return fields
+}

@@ -1,0 +1,102 @@
+package health
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+// monitorTick is the time between two looks for due probes and at the session counts.
+const monitorTick = time.Second
+
+// Monitor gathers this gateway's evidence about brokers, for the leader to judge: a vote on each node that is in doubt,
+// and the outcomes of devices in each cluster. Any goroutine may call the methods.
+type Monitor struct {
+	tables   *fsm.Tables
+	sessions func() map[fsm.NodeID]int
+	nodes    nodeProber
+	clusters sync.Map // of fsm.ClusterID to *clusterOutcomes
+}
+
+// Question is what the leader asks a gateway.
+type Question struct {
+	Nodes   []fsm.NodeID    `cbor:"1,keyasint,omitempty"` // to probe from now on, and to vote on
+	Samples []fsm.ClusterID `cbor:"2,keyasint,omitempty"`
+}
+
+// Report answers a Question.
+type Report struct {
+	Votes    map[fsm.NodeID]Vote       `cbor:"1,keyasint,omitempty"` // also on failing nodes that nobody asked about
+	Clusters map[fsm.ClusterID]Summary `cbor:"2,keyasint,omitempty"`
+	Samples  map[fsm.ClusterID]Sample  `cbor:"3,keyasint,omitempty"`
+}
+
+// NewMonitor allocates. It sends no probe before Run.
+func NewMonitor(t *fsm.Tables, h *Tracker, check Check, sessions func() map[fsm.NodeID]int) *Monitor {
+	return &Monitor{
+		tables: t, sessions: sessions,
+		nodes: nodeProber{tracker: h, check: check, nodes: map[fsm.NodeID]*probedNode{}},
+	}
+}
+
+// Run probes and counts until ctx ends.
+func (m *Monitor) Run(ctx context.Context) {
+	defer m.nodes.probes.Wait()
+	for tick := time.Tick(monitorTick); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+		}
+		topo, sessions := m.tables.Topology(), m.sessions()
+		m.nodes.startDueProbes(ctx, topo, sessions)
+		m.updateSummaries(topo, sessions)
+	}
+}
+
+func (m *Monitor) updateSummaries(topo *fsm.Topology, sessions map[fsm.NodeID]int) {
+	for id := range m.clusters.Range {
+		if c := topo.ClusterByID(id.(fsm.ClusterID)); c == nil || c.OnStandby { // its devices are served elsewhere
+			m.clusters.Delete(id)
+		}
+	}
+	for _, c := range topo.Clusters {
+		sum := 0
+		for i := range c.Nodes {
+			sum += sessions[c.Nodes[i].ID]
+		}
+		m.outcomesOf(c.ID).updateSummary(time.Now(), sum)
+	}
+}
+
+// Answer reports what is known now. It does not wait for probes.
+func (m *Monitor) Answer(q Question) Report {
+	r := Report{
+		Votes: m.nodes.collectVotes(q.Nodes), Clusters: map[fsm.ClusterID]Summary{}, Samples: map[fsm.ClusterID]Sample{},
+	}
+	for id, c := range m.clusters.Range {
+		if s := c.(*clusterOutcomes).readSummary(); s != (Summary{}) {
+			r.Clusters[id.(fsm.ClusterID)] = s
+		}
+	}
+	for _, id := range q.Samples {
+		r.Samples[id] = m.outcomesOf(id).copySample()
+	}
+	return r
+}
+
+// Failures returns the nodes that this gateway cannot use, sorted by id. Unlike [Tracker.Failures] it includes what
+// probes found, and leaves out failures that are over or may be the fault of one device.
+func (m *Monitor) Failures() []NodeFailure { return m.nodes.listFailures() }
+
+// Problem returns the cause that Failures has for a node, "" for none.
+func (m *Monitor) Problem(id fsm.NodeID) string {
+	for _, f := range m.Failures() {
+		if f.Node == id {
+			return f.Cause.Text
+		}
+	}
+	return ""
+}

@@ -1,0 +1,68 @@
+package proxy
+
+import (
+	"cmp"
+	"context"
+	"net/netip"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/cause"
+	"github.com/turnout-mqtt/turnout/proxy/health"
+	"github.com/turnout-mqtt/turnout/proxy/relay"
+	"github.com/turnout-mqtt/turnout/proxy/route"
+	"github.com/turnout-mqtt/turnout/proxy/session"
+)
+
+// maxProbeWait keeps the alarm about a frozen node within 30 s, however long devices may wait.
+const maxProbeWait = 10 * time.Second
+
+// Monitor returns what gathers this gateway's evidence about brokers. The caller runs it.
+func (g *Gateway) Monitor() *health.Monitor { return g.monitor }
+
+func newMonitor(g *Gateway) *health.Monitor {
+	check := func(ctx context.Context, c *fsm.Cluster, n fsm.Node) (cause.Cause, bool) {
+		return g.brokers.CheckNode(ctx, c, n, min(g.cfg.ConnectTimeout, maxProbeWait))
+	}
+	return health.NewMonitor(g.tables, g.health, check, func() map[fsm.NodeID]int {
+		byNode := map[fsm.NodeID]int{}
+		for place, n := range g.sessions.Counts() {
+			byNode[place.Node] += n
+		}
+		return byNode
+	})
+}
+
+// identifyDevice returns a hash that is the same on all gateways. A device without a name has only its address.
+func identifyDevice(key fsm.DeviceKey, clientID string, from netip.AddrPort) uint64 {
+	if name := cmp.Or(string(key), clientID); name != "" {
+		return xxhash.Sum64String(name)
+	}
+	address := from.Addr().As16()
+	return xxhash.Sum64(address[:])
+}
+
+func (p *pendingConn) identifyDevice() uint64 { return identifyDevice(p.key, p.clientID, p.remote) }
+
+// reportRefusal tells the monitor of a device that its cluster did not serve. Blocks, rules and limits do not count.
+func (p *pendingConn) reportRefusal(res result) {
+	switch res {
+	case resultBroker, resultBrokerClosed, resultUnavailable, result(route.NoNode):
+	default:
+		if !p.ignored {
+			return
+		}
+	}
+	if c := p.decision.Cluster; c != nil {
+		p.g.monitor.NoteRefused(c.ID, p.identifyDevice(), p.known)
+	}
+}
+
+// reportEnd tells the monitor of a session whose end nobody asked for.
+func (g *Gateway) reportEnd(s *session.Session, st relay.Stats, ending *session.Ending) {
+	if ending == nil && st.Cause != relay.CauseShutdown && !s.SentDisconnect() {
+		g.monitor.NoteLost(s.Place.Cluster, identifyDevice(s.Key, s.ClientID(), s.Remote()))
+	}
+}
