@@ -14,6 +14,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/directory"
 	"github.com/turnout-mqtt/turnout/node/filewatch"
 	"github.com/turnout-mqtt/turnout/node/fleet"
 	"github.com/turnout-mqtt/turnout/node/moves"
@@ -49,6 +50,7 @@ type Node struct {
 	api       *api.API
 	fleet     *fleet.Fleet
 	takeover  *fleet.Takeover
+	directory *directory.Directory
 	webhook   *webhook.Webhook
 	registry  *registry.Registry
 	devices   entrance
@@ -83,6 +85,11 @@ func New(c Config, o Options) (*Node, error) {
 	n.fleet, n.takeover = fleet.New(n.tables, n.Drain), fleet.NewTakeover(n.tables)
 	calls := n.fleet.Calls()
 	maps.Copy(calls, n.takeover.Calls())
+	n.directory = directory.New()
+	n.fleet.UseDirectory(n.directory)
+	for name, call := range n.directory.Calls() {
+		calls[name] = call
+	}
 	var err error
 	if n.identity, err = newIdentityAlarm(o.Registerer); err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
@@ -91,7 +98,8 @@ func New(c Config, o Options) (*Node, error) {
 	n.peer, err = peer.New(peer.Options{
 		Config: c.Peer, DataDir: c.DataDir, Name: c.Name, Zone: c.Zone, Release: o.Release, APIAddress: c.advertisedAPI(),
 		Tables: n.tables, Seed: fsm.Settings{Identity: c.Bootstrap.Identity, Unknown: *c.Bootstrap.policy()},
-		Calls: calls, Listen: o.Listen, Logger: part("peer"), Registerer: o.Registerer,
+		Streams: map[string]peer.StreamHandler{directory.StreamName: n.directory.ServeStream},
+		Calls:   calls, Listen: o.Listen, Logger: part("peer"), Registerer: o.Registerer,
 	})
 	if err != nil {
 		return nil, err
@@ -118,6 +126,7 @@ func New(c Config, o Options) (*Node, error) {
 	if n.webhook, err = webhook.New(webhook.Options{
 		Config: c.Webhook, Name: c.Name, Gateway: func() string { return string(n.peer.ID()) }, Logger: part("webhook"), Registerer: o.Registerer,
 		Alarm:       func(text string) { n.peer.SetAlarm(peer.AlarmWebhook, text) },
+		DataDir:     c.DataDir,
 		Pass:        func(ctx context.Context, list []byte) error { return n.fleet.PassDepartures(ctx, n.peer.ID(), list) },
 		SayFarewell: func(ctx context.Context) { n.fleet.SayFarewell(ctx, n.peer.ID()) }, Fleet: neighbours{n.tables, n.peer.Status, n.fleet},
 	}); err != nil {
@@ -180,23 +189,20 @@ func (n *Node) Open(ctx context.Context) error {
 	if err := n.peer.Recall(ctx); err != nil { // or devices would be routed by older tables than before the restart
 		return err
 	}
+	duties, cancel := context.WithCancel(context.Background())
+	n.duties = cancel
+	n.startDirectory(duties)
 	if err := n.gateway.Open(ctx); err != nil {
 		return err
 	}
 	n.serving.Store(true)
-	duties, cancel := context.WithCancel(context.Background())
-	n.duties = cancel
 	n.wg.Go(func() { n.fleet.RememberSeries(duties, newFigures(n.gateway.Figures, n.tables.Index).sample) })
 	n.wg.Go(func() { n.watchIdentity(duties) })
 	n.wg.Go(func() { followLoads(duties, n.tables, n.fleet.ClusterSessions, n.gateway.SetClusterLoads) })
 	n.wg.Go(func() { n.fleet.RunEvents(duties) })
-	n.wg.Go(func() { n.webhook.Run(duties) })
 	n.wg.Go(func() { n.registry.Run(duties) })
 	n.wg.Go(func() { n.files.Run(duties, n.look, func() { n.judgeFiles(time.Now()) }) })
 	n.wg.Go(func() { n.watchPorts(duties) })
-	if n.config.Takeover {
-		n.wg.Go(func() { n.takeover.Run(duties) })
-	}
 	if n.config.Backup.Dir != "" {
 		n.wg.Go(func() { n.peer.RunWhileLeader(duties, n.backups.run) })
 	}

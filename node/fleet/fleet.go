@@ -59,7 +59,8 @@ type Fleet struct {
 	departures  func([]byte) error  // nil: nobody follows devices that left another gateway
 	farewell    func(fsm.GatewayID) // may be nil
 
-	silent silence // of gateways that were asked about devices
+	directory Directory // nil: Locate asks all gateways
+	silent    silence   // of gateways that were asked about devices
 
 	maxDigests int // that a search for duplicates keeps in memory
 }

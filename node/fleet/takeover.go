@@ -36,6 +36,7 @@ type Successions interface {
 }
 
 // Takeover tells the other gateways which sessions began here, and answers them. What it sends does not depend on the number of sessions that exist.
+// It runs only while the fleet contains a release without the session directory.
 type Takeover struct {
 	gateways
 	self     func() fsm.GatewayID

@@ -149,12 +149,19 @@ func (w *Webhook) reportCrashed(now time.Time) {
 			if w.presence.hasMoved(id, r.begun) || known && w.presence.sessions.HasSession(device) {
 				continue
 			}
-			at := c.places[r.place]
-			w.put(event{
-				kind: offline, at: c.crashedAt.UnixMilli(), key: key, client: client, cluster: at.cluster, node: at.node, reason: reasonCrash, gateway: c.id, gatewayName: c.name,
-			})
+			w.put(c.newOfflineEvent(r))
 			room--
 		}
 	}
 	w.watched.crashed = slices.DeleteFunc(w.watched.crashed, func(c *ward) bool { return len(c.sessions) == 0 && now.Sub(c.crashedAt) > w.config.OfflineAfter })
+}
+
+// newOfflineEvent describes the end of a session in the crash of its gateway.
+func (w *ward) newOfflineEvent(r remote) event {
+	key, client := r.device()
+	at := w.places[r.place]
+	return event{
+		kind: offline, at: w.crashedAt.UnixMilli(), key: key, client: client, cluster: at.cluster, node: at.node,
+		reason: reasonCrash, gateway: w.id, gatewayName: w.name,
+	}
 }

@@ -1,6 +1,7 @@
 package webhook
 
 import (
+	"cmp"
 	"encoding/json"
 	"hash/maphash"
 	"strconv"
@@ -26,6 +27,8 @@ type event struct {
 	at                                 int64  // Unix time in milliseconds
 	key, client, cluster, node, reason string
 	gateway, gatewayName               string
+	rule                               string
+	savedID                            string       // from an earlier process
 	about                              *gatewayData // nil: the event is about a device
 }
 
@@ -56,6 +59,7 @@ type eventData struct {
 	Gateway     string `json:"gateway"`
 	GatewayName string `json:"gateway_name"`
 	Reason      string `json:"reason"`
+	Rule        string `json:"rule,omitempty"`
 }
 
 // gatewayData is the data of an event about a gateway.
@@ -63,10 +67,14 @@ type gatewayData struct {
 	Gateway     string `json:"gateway"`
 	GatewayName string `json:"gateway_name"`
 	Devices     *int   `json:"devices,omitempty"` // that were connected there, and are reported if they stay away; nil: nobody knows them
+
+	// Of a reset event.
+	Reason string    `json:"reason,omitempty"`
+	Before time.Time `json:"before,omitzero"`
 }
 
 func aboutGateway(kind string, at place, now time.Time, devices *int) event {
-	return event{kind: kind, at: now.UnixMilli(), about: &gatewayData{at.id, at.name, devices}}
+	return event{kind: kind, at: now.UnixMilli(), about: &gatewayData{Gateway: at.id, GatewayName: at.name, Devices: devices}}
 }
 
 // encode returns a batch in the JSON batch format of CloudEvents.
@@ -80,15 +88,19 @@ func (w *Webhook) encode(batch []event) ([]byte, error) {
 			device = e.client
 		}
 		out[i] = cloudEvent{
-			SpecVersion: "1.0", ID: w.epoch + "-" + strconv.FormatUint(e.number, 10), Source: "/turnout/gateways/" + id, Type: e.kind, Subject: formatSubject(device),
+			SpecVersion: "1.0", ID: w.formatID(e), Source: "/turnout/gateways/" + id, Type: e.kind, Subject: formatSubject(device),
 			Time: time.UnixMilli(e.at).UTC(), ContentType: "application/json",
-			Data: &eventData{Device: device, ClientID: e.client, Cluster: e.cluster, Node: e.node, Gateway: e.gateway, GatewayName: e.gatewayName, Reason: e.reason},
+			Data: &eventData{Device: device, ClientID: e.client, Cluster: e.cluster, Node: e.node, Gateway: e.gateway, GatewayName: e.gatewayName, Reason: e.reason, Rule: e.rule},
 		}
 		if e.about != nil {
 			out[i].Subject, out[i].Data = e.about.GatewayName, e.about
 		}
 	}
 	return json.Marshal(out)
+}
+
+func (w *Webhook) formatID(e *event) string {
+	return cmp.Or(e.savedID, w.epoch+"-"+strconv.FormatUint(e.number, 10))
 }
 
 var seed = maphash.MakeSeed()

@@ -41,6 +41,7 @@ func (w *Webhook) passOn(ctx context.Context) {
 	now := time.Now()
 	w.mu.Lock()
 	w.passedOn = true
+	watched := w.adopt == nil                                                                 // the directory has a farewell of its own
 	waiting := slices.DeleteFunc(w.presence.order, func(d *departure) bool { return d.back }) // others may come back from here on
 	w.presence.order = nil
 	for _, c := range w.watched.crashed { // nobody can take them over
@@ -77,7 +78,7 @@ func (w *Webhook) passOn(ctx context.Context) {
 		list, size = append(list, p), size+n
 	}
 	flush()
-	if lost == 0 {
+	if lost == 0 && watched {
 		w.bye(ctx)
 	}
 	if lost > 0 {

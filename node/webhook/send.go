@@ -63,13 +63,17 @@ func (w *Webhook) send(ctx context.Context) {
 	}
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), goodbye)
 	defer cancel()
-	w.sendAll(last, &limits)
+	err := w.saveQueue() // first, because the process may end before the receiver answers
+	before := w.Backlog().Done
+	if w.sendAll(last, &limits); w.Backlog().Done != before {
+		err = w.saveQueue()
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if left := len(w.queue); left > 0 {
+	if left := len(w.queue); left > 0 && err != nil {
 		w.drop(left, time.Now())
 		w.queue = nil
-		w.log.Warn("the receiver did not take all events before the gateway stopped", "receiver", w.host, "dropped", left)
+		w.log.Warn("waiting events were neither delivered nor saved", "receiver", w.host, "dropped", left, "error", err)
 	}
 }
 

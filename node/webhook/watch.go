@@ -145,6 +145,9 @@ func (w *Webhook) watch(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
+		if w.retireWatch() {
+			return
+		}
 		w.lookAround(ctx, time.Now())
 	}
 }

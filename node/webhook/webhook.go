@@ -1,8 +1,11 @@
 // Package webhook reports over HTTP which devices go online and offline, as CloudEvents.
 //
-// Each gateway reports its own sessions, and those of one other gateway after a crash of that one. A device that returns within a few seconds, on any
-// gateway, was not offline. Events wait in a buffer of limited
-// size while the receiver does not take them, and keep their ids when they are sent again. Events that find no place are counted and raise an alarm.
+// The session directory decides what to report (reporter.go). Events wait in a buffer of limited size while the
+// receiver does not take them, and on disk during a restart. They keep their ids when they are sent again. Events that
+// find no place are counted and raise an alarm.
+//
+// While the fleet contains a release without the directory, the package decides by that release's protocol:
+// presence.go, watch.go, crashed.go and handover.go serve only such fleets.
 package webhook
 
 import (
@@ -10,12 +13,14 @@ import (
 	"fmt"
 	"log/slog"
 	"net/url"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/turnout-mqtt/turnout/node/directory"
 	"github.com/turnout-mqtt/turnout/node/signedhttp"
 	"github.com/turnout-mqtt/turnout/proxy"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
@@ -39,6 +44,7 @@ type Options struct {
 	Fleet       Fleet
 	Logger      *slog.Logger
 	Registerer  prometheus.Registerer
+	DataDir     string // where waiting events outlive a restart; empty: they are dropped
 }
 
 // Webhook sends events to one receiver. Without a URL it does nothing.
@@ -53,6 +59,7 @@ type Webhook struct {
 	fleet   Fleet
 	log     *slog.Logger
 	metrics *metrics
+	dataDir string
 	epoch   string // makes ids unique over restarts
 	sender  *signedhttp.Sender
 	more    chan struct{} // a whole batch waits
@@ -68,13 +75,17 @@ type Webhook struct {
 	lastDrop time.Time
 	failure  string    // of the last request; empty: it was successful
 	failing  time.Time // since when
+
+	overflows      uint64                           // how often the buffer was too small
+	adopt          func([]directory.Departure) bool // nil until the directory works
+	directorySince time.Time
 }
 
 // New reads the files that the configuration names.
 func New(o Options) (*Webhook, error) {
 	w := &Webhook{
 		config: o.Config, name: o.Name, gateway: o.Gateway, alarm: o.Alarm, pass: o.Pass, bye: o.SayFarewell, fleet: o.Fleet, log: o.Logger, metrics: newMetrics(), more: make(chan struct{}, 1),
-		epoch: strconv.FormatInt(time.Now().UnixMicro(), 36), sender: newSender(o.Config),
+		epoch: strconv.FormatInt(time.Now().UnixMicro(), 36), sender: newSender(o.Config), dataDir: o.DataDir,
 	}
 	if err := w.metrics.register(o.Registerer, w); err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
@@ -109,11 +120,14 @@ func (w *Webhook) NoteConnections(batch []connlog.Entry, lost int) {
 	now, here := time.Now(), place{w.gateway(), w.name}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if lost > 0 {
+	if lost > 0 && w.adopt == nil {
 		w.drop(lost, now)
 	}
 	for i := range batch {
 		e := &batch[i]
+		if w.adopt != nil && e.Last.After(w.directorySince) {
+			continue
+		}
 		if e.Event == connlog.Connected {
 			id, _, _ := identify(e)
 			w.watched.began(id, e.Begun)
@@ -161,9 +175,19 @@ func (w *Webhook) bound(now time.Time) {
 		return
 	}
 	fromQueue := min(over, len(w.queue))
-	clear(w.queue[:fromQueue])
-	w.queue = w.queue[fromQueue:]
+	w.overflows++
+	w.dropOldest(fromQueue)
 	w.drop(fromQueue+w.presence.forget(over-fromQueue), now)
+}
+
+// dropOldest removes n events from the queue. Events about gateways go last, because nothing repeats them. The caller
+// holds w.mu.
+func (w *Webhook) dropOldest(n int) {
+	for range n {
+		i := max(0, slices.IndexFunc(w.queue, func(e event) bool { return e.about == nil }))
+		copy(w.queue[1:], w.queue[:i])
+		w.queue[0], w.queue = event{}, w.queue[1:]
+	}
 }
 
 // drop counts events that will not be sent. The caller holds w.mu.
@@ -207,6 +231,9 @@ func (w *Webhook) Run(ctx context.Context) {
 // settle queues the devices that are offline by now, and keeps the alarm.
 func (w *Webhook) settle(now time.Time) {
 	w.mu.Lock()
+	if w.adopt != nil {
+		w.passToDirectory()
+	}
 	for _, e := range w.presence.settle(now) {
 		w.put(e)
 	}

@@ -1,0 +1,125 @@
+package directory
+
+import (
+	"context"
+	"net"
+	"sync"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+// streams are the connections from this gateway to all owners. Only the publisher's goroutine uses them.
+type streams struct {
+	*Options
+	view *view
+	to   map[fsm.GatewayID]*stream
+}
+
+type stream struct {
+	cancel context.CancelFunc // ends keepStream
+	out    *outbox            // nil without a connection; nothing is queued then, because a snapshot follows
+	stale  bool               // it needs a snapshot
+	urgent bool               // it needs a flush
+}
+
+// findTargets returns the gateways that keep a record; the second may be empty. Presence has to outlive this gateway,
+// so the records that it owns itself also go to their next owner.
+func (ss *streams) findTargets(r *record) (targets [2]fsm.GatewayID) {
+	targets[0] = ss.view.findOwner(r.device.Key, "")
+	if targets[0] == ss.Self && ss.Reporter != nil {
+		targets[1] = ss.view.findOwner(r.device.Key, ss.Self)
+	}
+	return targets
+}
+
+// sendRecord queues a message about a record. Takeover and offline events wait only for puts and queries.
+func (ss *streams) sendRecord(k kind, r *record) {
+	for _, id := range ss.findTargets(r) {
+		if s := ss.to[id]; s != nil && s.out != nil {
+			s.out.add(message{kind: k, record: *r})
+			s.urgent = s.urgent || k == kindPut || k == kindQuery || id == ss.Self
+		}
+	}
+}
+
+func (ss *streams) flushUrgent() {
+	for _, s := range ss.to {
+		if s.urgent && s.out != nil {
+			s.out.flush()
+		}
+		s.urgent = false
+	}
+}
+
+func (ss *streams) newClockMessage() message {
+	return message{kind: kindClock, number: uint64(ss.Sessions.Clock.Next())}
+}
+
+// sendSnapshots sends all records to the streams that need them, in one pass.
+func (ss *streams) sendSnapshots(eachRecord func(func(*record))) {
+	stale := map[fsm.GatewayID]*outbox{}
+	for id, s := range ss.to {
+		if s.stale && s.out != nil {
+			stale[id], s.stale = s.out, false
+			s.out.add(message{kind: kindSnapshot})
+			s.out.send(ss.newClockMessage())
+		}
+	}
+	if len(stale) == 0 {
+		return
+	}
+	eachRecord(func(r *record) {
+		for _, id := range ss.findTargets(r) {
+			if out := stale[id]; out != nil {
+				out.add(message{kind: kindPut, record: *r})
+			}
+		}
+	})
+	for _, out := range stale {
+		out.send(message{kind: kindSynced, number: ss.view.hash})
+	}
+}
+
+// keepStream connects to an owner again and again until ctx ends.
+func (p *publisher) keepStream(ctx context.Context, id fsm.GatewayID, s *stream) {
+	for {
+		err := p.runStream(ctx, id, s)
+		p.Logger.Debug("directory stream ended", "gateway", id, "error", err)
+		if !pause(ctx, tickPause) {
+			return
+		}
+	}
+}
+
+// runStream opens one connection, and passes the owner's messages to the publisher.
+func (p *publisher) runStream(ctx context.Context, id fsm.GatewayID, s *stream) (err error) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	var conn, far net.Conn
+	if id == p.Self {
+		conn, far = net.Pipe()
+		running.Go(func() { p.partition.serveHolder(ctx, id, far) })
+	} else {
+		opening, cancel := context.WithTimeout(ctx, writeTimeout)
+		defer cancel()
+		if conn, err = p.Network.OpenStream(opening, id, StreamName); err != nil {
+			return err
+		}
+	}
+	out, in := startOutbox(ctx, conn, &running), newReader(conn)
+	defer out.close()
+	defer p.inbox.post(input{task: func() { s.out = nil }})
+	out.send(message{kind: kindHello, number: p.epoch})
+	for {
+		switch m, err := readMessage(in); {
+		case err != nil:
+			return err
+		case m.kind == kindWelcome:
+			p.inbox.post(input{task: func() { s.out, s.stale = out, true }})
+		case m.kind == kindYield:
+			p.yieldSession(&m.record)
+		case p.presence != nil:
+			p.inbox.post(input{task: func() { p.applyNotice(id, &m) }})
+		}
+	}
+}

@@ -1,0 +1,237 @@
+package directory
+
+import (
+	"bufio"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/session"
+)
+
+// kind is the first byte of a message. A length and the body follow. Readers skip unknown kinds.
+type kind byte
+
+// Messages from a holder to an owner.
+const (
+	kindHello    kind = 1 // the holder's epoch
+	kindSnapshot kind = 2 // all entries follow
+	kindSynced   kind = 3 // that was all, for the view with this hash
+	kindClock    kind = 4
+	kindPut      kind = 5 // a record
+	kindEnded    kind = 6 // the session has ended, and its holder waits for offline_after
+	kindReported kind = 7 // the offline event waits for the receiver
+	kindDrop     kind = 8
+	kindQuery    kind = 9 // may the device of this ended session be reported offline?
+)
+
+// Messages from an owner to a holder.
+const (
+	kindWelcome    kind = 32
+	kindMissed     kind = 33 // the owner has answered queries without the holder's sessions
+	kindYield      kind = 34 // the record of a newer session
+	kindAnnounce   kind = 35 // the record of a session that the receiver may have as offline, or at another gateway
+	kindGone       kind = 36 // answers a query: the device has no other session
+	kindSuperseded kind = 37 // answers a query: it has a newer one
+	kindOlder      kind = 38 // answers a query: it still has an older one
+	kindUnknown    kind = 39 // answers a query: the owner has no such entry
+)
+
+// maxMessage bounds the body of a message, in bytes.
+const maxMessage = 4*fsm.MaxKeyBytes + 1024
+
+var errMalformed = errors.New("malformed message")
+
+// message is decoded. Its kind says which fields are set.
+type message struct {
+	kind   kind
+	number uint64
+	record
+}
+
+func (k kind) hasNumber() bool { return k == kindHello || k == kindSynced || k == kindClock }
+func (k kind) hasRecord() bool { return k == kindPut || k == kindYield || k == kindAnnounce }
+func (k kind) hasSession() bool {
+	return k.hasRecord() || k >= kindEnded && k <= kindQuery || k >= kindGone && k <= kindUnknown
+}
+
+// Sizes of the parts of a body.
+const (
+	sessionBytes = 16
+	recordBytes  = sessionBytes + 8 + 4 + 4 + 1 + len(fsm.Tenant{})
+)
+
+func (m *message) appendTo(b []byte) []byte {
+	var room [128]byte
+	body, order := room[:0], binary.BigEndian
+	if m.kind.hasNumber() {
+		body = order.AppendUint64(body, m.number)
+	}
+	if m.kind.hasSession() {
+		body = order.AppendUint64(order.AppendUint64(body, m.device.Client), uint64(m.begun))
+	}
+	if m.kind.hasRecord() {
+		body = order.AppendUint64(body, m.device.Key)
+		body = order.AppendUint32(order.AppendUint32(body, uint32(m.place.Cluster)), uint32(m.place.Node))
+		body = append(append(append(body, byte(m.flags)), m.tenant[:]...), m.names...)
+	}
+	return append(binary.AppendUvarint(append(b, byte(m.kind)), uint64(len(body))), body...)
+}
+
+func newReader(r io.Reader) *bufio.Reader { return bufio.NewReaderSize(r, max(maxMessage, 16<<10)) }
+
+func readMessage(r *bufio.Reader) (m message, err error) {
+	first, err := r.ReadByte()
+	if err != nil {
+		return m, err
+	}
+	size, err := binary.ReadUvarint(r)
+	if err != nil {
+		return m, err
+	}
+	m.kind = kind(first)
+	if size > maxMessage || m.kind.hasNumber() && size < 8 || m.kind.hasSession() && size < sessionBytes ||
+		m.kind.hasRecord() && int(size) < recordBytes {
+		return m, errMalformed
+	}
+	b, err := r.Peek(int(size))
+	if err != nil {
+		return m, err
+	}
+	order := binary.BigEndian
+	if m.kind.hasNumber() {
+		m.number = order.Uint64(b)
+	}
+	if m.kind.hasSession() {
+		m.device.Client, m.begun = order.Uint64(b), session.Moment(order.Uint64(b[8:]))
+	}
+	if m.kind.hasRecord() {
+		m.device.Key = order.Uint64(b[16:])
+		m.place = session.Place{Cluster: fsm.ClusterID(order.Uint32(b[24:])), Node: fsm.NodeID(order.Uint32(b[28:]))}
+		m.flags, m.tenant, m.names = flags(b[32]), fsm.Tenant(b[33:]), string(b[recordBytes:])
+	}
+	_, err = r.Discard(len(b))
+	return m, err
+}
+
+const (
+	lazyWait     = 3 * time.Second  // how long a message that is not urgent waits to share a packet
+	writeTimeout = 10 * time.Second // for one chunk; it also bounds what piles up for a frozen gateway
+	writeChunk   = 256 << 10
+)
+
+// outbox queues the messages for one connection, so that no sender waits for the network.
+type outbox struct {
+	wake  chan struct{}
+	close context.CancelFunc // ends the connection without waiting
+
+	mu     sync.Mutex // guards queued; no other lock is taken under it
+	queued []byte
+}
+
+// startOutbox writes to conn until ctx ends, a write fails or close is called. Then it closes conn.
+func startOutbox(ctx context.Context, conn net.Conn, running *sync.WaitGroup) *outbox {
+	ctx, cancel := context.WithCancel(ctx)
+	o := &outbox{wake: make(chan struct{}, 1), close: cancel}
+	running.Go(func() { <-ctx.Done(); conn.Close() })
+	running.Go(func() { o.writeQueued(ctx, conn) })
+	return o
+}
+
+// add queues a message that leaves with the next flush, or after lazyWait.
+func (o *outbox) add(m message) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.queued = m.appendTo(o.queued)
+}
+
+func (o *outbox) flush() { signal(o.wake) }
+
+func (o *outbox) send(m message) {
+	o.add(m)
+	o.flush()
+}
+
+func (o *outbox) writeQueued(ctx context.Context, conn net.Conn) {
+	defer o.close()
+	lazy := time.NewTimer(lazyWait)
+	defer lazy.Stop()
+	for ; ; lazy.Reset(lazyWait) {
+		select {
+		case <-ctx.Done():
+			return
+		case <-o.wake:
+		case <-lazy.C:
+		}
+		o.mu.Lock()
+		b := o.queued
+		o.queued = nil
+		o.mu.Unlock()
+		for len(b) > 0 {
+			conn.SetWriteDeadline(time.Now().Add(writeTimeout))
+			n, err := conn.Write(b[:min(len(b), writeChunk)])
+			if err != nil {
+				return
+			}
+			b = b[n:]
+		}
+	}
+}
+
+// signal wakes the reader of a channel with capacity 1.
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// Call answers a question of another gateway.
+type Call = func(ctx context.Context, request []byte) ([]byte, error)
+
+// decode reads CBOR whose texts may come from devices, and need not be UTF-8.
+func decode(b []byte, v any) error {
+	mode, err := cbor.DecOptions{UTF8: cbor.UTF8DecodeInvalid, MaxArrayElements: 1 << 30}.DecMode()
+	if err != nil {
+		return err
+	}
+	return mode.Unmarshal(b, v)
+}
+
+func answerWith[Request, Reply any](f func(Request) Reply) Call {
+	return func(_ context.Context, b []byte) ([]byte, error) {
+		var request Request
+		if err := decode(b, &request); err != nil {
+			return nil, fsm.NewError(fsm.CodeInvalid, "", "the request cannot be decoded")
+		}
+		return cbor.Marshal(f(request))
+	}
+}
+
+// answerWait limits every call.
+const answerWait = time.Second
+
+func askGateway[Reply any](ctx context.Context, n Network, id fsm.GatewayID, call string, request any) (Reply, error) {
+	ctx, cancel := context.WithTimeout(ctx, answerWait)
+	defer cancel()
+	var reply Reply
+	b, err := cbor.Marshal(request)
+	if err == nil {
+		b, err = n.Ask(ctx, id, call, b)
+	}
+	if err == nil {
+		err = decode(b, &reply)
+	}
+	if err != nil {
+		return reply, fmt.Errorf("call %s: %w", call, err)
+	}
+	return reply, nil
+}

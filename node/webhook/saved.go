@@ -1,0 +1,82 @@
+package webhook
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/directory"
+	"github.com/turnout-mqtt/turnout/node/peer/durable"
+)
+
+// queueFile, in the data directory, holds the events that waited when the gateway stopped.
+const queueFile = "webhook-events"
+
+// savedEvent is an event in queueFile. Its texts reach the receiver as JSON anyway, so JSON loses nothing.
+type savedEvent struct {
+	ID      string           `json:"id"`
+	Type    string           `json:"type"`
+	Device  directory.Device `json:"device"`
+	Gateway *gatewayData     `json:"gateway,omitempty"`
+}
+
+// Open queues the events that the last process could not deliver. Call it before anything is reported, once the data
+// directory is locked.
+func (w *Webhook) Open() {
+	if !w.On() || w.dataDir == "" {
+		return
+	}
+	var saved []savedEvent
+	b, err := os.ReadFile(filepath.Join(w.dataDir, queueFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return
+	}
+	if err == nil {
+		err = json.Unmarshal(b, &saved)
+	}
+	if err != nil {
+		w.log.Error("saved events for the webhook cannot be read", "error", err)
+		saved = nil
+	}
+	for i := range saved {
+		e := newDeviceEvent(saved[i].Type, &saved[i].Device)
+		e.savedID, e.about = saved[i].ID, saved[i].Gateway
+		w.queueEvent(e)
+	}
+	if now := time.Now(); err != nil || len(saved) > w.config.Buffer {
+		w.ReportGateway(directory.GatewayEvent{
+			Change: directory.GatewayReset, ID: fsm.GatewayID(w.gateway()), Name: w.name, At: now, Before: now,
+			Reason: directory.ReasonDropped,
+		})
+	}
+	if err := durable.Remove(filepath.Join(w.dataDir, queueFile)); err != nil {
+		w.log.Warn("saved events for the webhook not removed; they may be sent twice", "error", err)
+	}
+}
+
+// saveQueue replaces queueFile with the events that wait now.
+func (w *Webhook) saveQueue() error {
+	if w.dataDir == "" {
+		return errors.New("no data directory")
+	}
+	w.mu.Lock()
+	saved := make([]savedEvent, len(w.queue))
+	for i := range w.queue {
+		e := &w.queue[i]
+		saved[i] = savedEvent{ID: w.formatID(e), Type: e.kind, Device: e.describeDevice(), Gateway: e.about}
+	}
+	w.mu.Unlock()
+	path := filepath.Join(w.dataDir, queueFile)
+	if len(saved) == 0 {
+		return durable.Remove(path)
+	}
+	b, err := json.Marshal(saved)
+	if err != nil {
+		return err
+	}
+	return durable.WriteFile(path, b)
+}
