@@ -31,10 +31,11 @@ func (t *Tables) applyMoveDevices(index uint64, c *MoveDevices) Result {
 	for i, key := range c.Keys {
 		old, known := t.devices.get(key)
 		r, ok := old, false
+		live := i/8 < len(c.Live) && c.Live[i/8]&(1<<(i%8)) != 0
 		if m.Reverting {
-			ok = known && batch.back(&r)
+			ok = known && batch.back(&r, live && c.Track)
 		} else {
-			ok = known && batch.give(&r, to.ID, i/8 < len(c.Live) && c.Live[i/8]&(1<<(i%8)) != 0)
+			ok = known && batch.give(&r, to.ID, live)
 		}
 		t.counts.add(m.ID, func(p *MoveProgress) {
 			switch {
@@ -42,6 +43,9 @@ func (t *Tables) applyMoveDevices(index uint64, c *MoveDevices) Result {
 				p.Skipped++
 			case m.Reverting:
 				p.Reverted++
+				if r.moved.Stage == StageBackLive {
+					p.BackLive++
+				}
 			default:
 				p.Moved++
 				if r.moved.Stage == StageLive {
@@ -58,7 +62,7 @@ func (t *Tables) applyMoveDevices(index uint64, c *MoveDevices) Result {
 		t.noteCloseOrder(index)
 	}
 	next := *m
-	next.After, next.Last = c.To, c.Millis
+	next.After, next.Last, next.Tracked = c.To, c.Millis, m.Tracked || c.Track
 	t.moves = t.moves.with(&next)
 	return Result{Touched: touched}
 }
@@ -107,12 +111,15 @@ func (b *moveBatch) give(r *row, to ClusterID, live bool) bool {
 }
 
 // back returns a row to where the move found it, unless somebody has changed it since. A node that has left is no home any more.
-func (b *moveBatch) back(r *row) bool {
+func (b *moveBatch) back(r *row, await bool) bool {
 	mark := r.moved
-	if mark.By != b.move.ID || mark.Stage == StageListed || b.topo.ClusterByID(mark.Cluster) == nil {
+	if mark.By != b.move.ID || mark.Stage == StageListed || mark.Stage.Returning() || b.topo.ClusterByID(mark.Cluster) == nil {
 		return false
 	}
 	b.counts.leave(r)
+	if await {
+		r.setMoved(MoveMark{By: mark.By, Cluster: r.cluster, Node: r.binding, Stage: StageBackLive})
+	}
 	r.cluster, r.binding, r.version = mark.Cluster, mark.Node, b.index
 	if r.binding != 0 {
 		r.setSeen(b.topo.Day)

@@ -83,6 +83,8 @@ type Move struct {
 	Judged MoveProgress `cbor:"14,keyasint,omitzero"`
 	// Last is when it last moved devices or went on after a pause, Unix time in milliseconds. A new leader makes up for the time without one.
 	Last int64 `cbor:"15,keyasint"`
+	// Tracked says that a batch had MoveDevices.Track.
+	Tracked bool `cbor:"16,keyasint,omitempty"`
 }
 
 // MoveProgress counts the devices of a move.
@@ -94,6 +96,13 @@ type MoveProgress struct {
 	Missing  uint32 `cbor:"5,keyasint,omitempty"` // of Live: not arrived in time
 	Skipped  uint32 `cbor:"6,keyasint,omitempty"` // changed or removed before their turn
 	Reverted uint32 `cbor:"7,keyasint,omitempty"`
+
+	// The following are counted only in a move that is Tracked.
+	Diverted     uint32 `cbor:"8,keyasint,omitempty"`  // of Moved: connected, and led elsewhere or changed before they arrived
+	BackLive     uint32 `cbor:"9,keyasint,omitempty"`  // of Reverted, those that were connected
+	BackArrived  uint32 `cbor:"10,keyasint,omitempty"` // of BackLive
+	BackMissing  uint32 `cbor:"11,keyasint,omitempty"` // of BackLive
+	BackDiverted uint32 `cbor:"12,keyasint,omitempty"` // of BackLive
 }
 
 // StartMove begins a move. With a list of devices, MarkMoveDevices with StageListed follow, and then a ChangeMove with MoveBegin.
@@ -145,6 +154,8 @@ type MoveDevices struct {
 	Keys   []DeviceKey `cbor:"4,keyasint,omitempty"` // empty: nothing was found up to To
 	Live   []byte      `cbor:"5,keyasint,omitempty"` // a bit for each key, the lowest first: the device is connected
 	Millis int64       `cbor:"6,keyasint"`           // Unix time
+	// Track follows connected devices through a revert too, and counts those that leave the move before they arrive.
+	Track bool `cbor:"7,keyasint,omitempty"`
 }
 
 // MarkMoveDevices notes something about devices of a move. Devices that it is wrong about are passed over.

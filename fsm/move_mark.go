@@ -21,7 +21,14 @@ const (
 	StageLive    MoveStage = 3 // moved while it was connected, and it has not arrived yet
 	StageArrived MoveStage = 4 // moved while it was connected, and it has connected to its new home since
 	StageMissing MoveStage = 5 // moved while it was connected, and it did not arrive in time
+
+	// A revert returned the record of a connected device. The mark goes when the device has arrived.
+	StageBackLive    MoveStage = 6
+	StageBackMissing MoveStage = 7 // it did not arrive in time
 )
+
+// Returning reports whether a revert waits for the device.
+func (s MoveStage) Returning() bool { return s == StageBackLive || s == StageBackMissing }
 
 // markBytes is a mark in snapshots and checksums.
 const markBytes = 4 + 4 + 4 + 1
@@ -50,7 +57,7 @@ func (m MoveMark) fits(flags uint8, topo *Topology) bool {
 	if flags&flagMoved == 0 {
 		return m == MoveMark{}
 	}
-	return m.By != 0 && m.Stage >= StageListed && m.Stage <= StageMissing && m.Cluster <= topo.lastCluster && m.Node <= topo.lastNode
+	return m.By != 0 && m.Stage >= StageListed && m.Stage <= StageBackMissing && m.Cluster <= topo.lastCluster && m.Node <= topo.lastNode
 }
 
 // moveCounts are changes of the progress of moves, gathered while a command is applied. A number that goes down wraps around.
@@ -71,9 +78,16 @@ func (m moveCounts) leave(r *row) {
 		switch r.moved.Stage {
 		case StageLive:
 			p.Live--
+			p.Diverted++
 		case StageMissing:
 			p.Live--
 			p.Missing--
+			p.Diverted++
+		case StageBackLive:
+			p.BackDiverted++
+		case StageBackMissing:
+			p.BackMissing--
+			p.BackDiverted++
 		}
 	})
 	r.setMoved(MoveMark{})
@@ -82,6 +96,9 @@ func (m moveCounts) leave(r *row) {
 // settle moves a row on to the stage of a device that arrived, or did not.
 func (m moveCounts) settle(r *row, stage MoveStage) bool {
 	was := r.moved.Stage
+	if was.Returning() {
+		return m.settleReturn(r, stage)
+	}
 	if was != StageLive && (was != StageMissing || stage == StageMissing) {
 		return false
 	}
@@ -99,4 +116,22 @@ func (m moveCounts) settle(r *row, stage MoveStage) bool {
 		}
 	})
 	return true
+}
+
+// settleReturn is settle for a device that a revert waits for.
+func (m moveCounts) settleReturn(r *row, stage MoveStage) bool {
+	was := r.moved
+	m.add(was.By, func(p *MoveProgress) {
+		if was.Stage == StageBackMissing {
+			p.BackMissing--
+		}
+		if stage == StageMissing {
+			p.BackMissing++
+			r.moved.Stage = StageBackMissing
+		} else {
+			p.BackArrived++
+			r.setMoved(MoveMark{})
+		}
+	})
+	return r.moved != was
 }

@@ -241,3 +241,32 @@ func TestWindow(t *testing.T) {
 		}
 	}
 }
+
+// revertTracked returns tables in the middle of a revert, with a connected device in each stage.
+func revertTracked(t *testing.T) *world {
+	w := moving(t, 5)
+	w.must(&RaiseFeatures{Level: FeaturesFourth})
+	moveAll := func() {
+		c := w.batch("d0", "d1+", "d2+", "d3+", "d4+")
+		c.Track = true
+		w.must(c)
+	}
+	moveAll()
+	w.must(&MarkMoveDevices{Move: 1, Stage: StageArrived, Keys: []DeviceKey{"d1", "d2", "d3"}})
+	w.must(&ChangeMove{Move: 1, Action: MoveRevert})
+	moveAll()
+	moveAll() // changes no record
+	w.must(&MarkMoveDevices{Move: 1, Stage: StageMissing, Keys: []DeviceKey{"d0", "d1", "d2", "d3", "d3"}})
+	w.must(&MarkMoveDevices{Move: 1, Stage: StageArrived, Keys: []DeviceKey{"d1", "d1"}}, assign("d2", "east"))
+	return w
+}
+
+func TestTrackedRevert(t *testing.T) {
+	revertTracked(t).progress(MoveProgress{
+		Total: 5, Moved: 5, Live: 3, Arrived: 3, Diverted: 1, Skipped: 5,
+		Reverted: 5, BackLive: 4, BackArrived: 1, BackMissing: 1, BackDiverted: 1,
+	})
+	if FeaturesOf(&MoveDevices{Track: true}) != FeaturesFourth {
+		t.Error("older gateways would ignore Track, and their tables would differ")
+	}
+}

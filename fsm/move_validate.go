@@ -27,8 +27,14 @@ func (c *StartMove) features() Features {
 }
 
 func (*ChangeMove) features() Features      { return FeaturesThird }
-func (*MoveDevices) features() Features     { return FeaturesThird }
 func (*MarkMoveDevices) features() Features { return FeaturesThird }
+
+func (c *MoveDevices) features() Features {
+	if c.Track {
+		return FeaturesFourth
+	}
+	return FeaturesThird
+}
 
 // Validate implements Command.
 func (c *StartMove) Validate() error {

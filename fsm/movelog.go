@@ -83,6 +83,10 @@ func (l moveLog) counted(counts moveCounts) moveLog {
 		p := &m.Progress
 		p.Total, p.Moved, p.Live, p.Arrived = p.Total+d.Total, p.Moved+d.Moved, p.Live+d.Live, p.Arrived+d.Arrived
 		p.Missing, p.Skipped, p.Reverted = p.Missing+d.Missing, p.Skipped+d.Skipped, p.Reverted+d.Reverted
+		if m.Tracked {
+			p.Diverted, p.BackLive, p.BackArrived = p.Diverted+d.Diverted, p.BackLive+d.BackLive, p.BackArrived+d.BackArrived
+			p.BackMissing, p.BackDiverted = p.BackMissing+d.BackMissing, p.BackDiverted+d.BackDiverted
+		}
 		l = l.with(&m)
 	}
 	return l

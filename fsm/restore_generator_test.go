@@ -317,7 +317,9 @@ func (o operator) makeChangeMove() Command {
 func (o operator) makeMoveDevices() Command {
 	m := o.pickMove()
 	live := []byte{byte(o.Uint32()), 0xff, 0xff}
-	return &MoveDevices{Move: m.ID, From: m.After, To: o.key(), Keys: o.pickKeys(), Live: live, Millis: o.pickTime()}
+	return &MoveDevices{
+		Move: m.ID, From: m.After, To: o.key(), Keys: o.pickKeys(), Live: live, Millis: o.pickTime(), Track: live[0]&1 == 0,
+	}
 }
 
 func (o operator) makeMarkMoveDevices() Command {

@@ -89,6 +89,9 @@ func TestEveryStateRestores(t *testing.T) {
 			w = restoreAndCompare(t, backup, saved, w) // restored tables are a starting point, too
 		}
 	}
+	reverting := revertTracked(t) // random commands rarely get this far
+	states.add(reflect.ValueOf(reverting.Moves()))
+	restoreAndCompare(t, snapshot(t, reverting.Tables), reverting.Tables, reverting)
 	for kind := range Kind(math.MaxUint16) {
 		if c := newCommand(kind); c != nil && !kinds[kind] {
 			t.Errorf("no %T was applied: add it to commandMakers", c)

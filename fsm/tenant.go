@@ -80,6 +80,9 @@ func (t Tenant) SameNames(other Tenant) bool {
 	return t.Known() && other.Known() && t.names() == other.names()
 }
 
+// SameEndpoint reports whether two connections probably had the same listener, server name and protocol.
+func (t Tenant) SameEndpoint(other Tenant) bool { return t.Known() && t.endpoint() == other.endpoint() }
+
 // RuleHash identifies the rule that matched the connection. It is 0 if none did.
 func (t Tenant) RuleHash() uint32 { return binary.BigEndian.Uint32(t[tenantRule:]) }
 

@@ -161,6 +161,7 @@ func New(c Config, o Options) (*Node, error) {
 	n.takeover.Connect(n.peer, n.peer.ID, n.gateway)
 	n.moves = moves.New(moves.Options{
 		Tables: n.tables, Proposer: n.peer, Fleet: n.fleet, Barrier: n.peer.Barrier, Alarm: func(text string) { n.peer.SetAlarm(peer.AlarmMove, text) }, Logger: part("moves"),
+		Probe: n.gateway.ProbeNode,
 	})
 	n.api, err = api.New(api.Options{
 		Config: c.API, Tables: n.tables, Proposer: n.peer, Gateways: gateways{n.tables, n.peer.Status, n.ready, n.fleet.NodeFailures, o.Release, n.gateway.Sessions}, Router: router{n.gateway, n.tables},

@@ -1,8 +1,11 @@
 package proxy
 
 import (
+	"context"
 	"time"
 
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/dial"
 	"github.com/turnout-mqtt/turnout/proxy/health"
 )
 
@@ -25,4 +28,11 @@ func (g *Gateway) CheckSourcePorts(now time.Time) string {
 		g.log.Debug("source ports not counted", "err", err)
 	}
 	return shortage
+}
+
+// ProbeNode reports whether a broker node answers when it is dialled as devices dial it. Whatever may be a refusal
+// of the probe's missing credentials counts as an answer.
+func (g *Gateway) ProbeNode(ctx context.Context, c *fsm.Cluster, n fsm.Node) bool {
+	why, unclear := g.brokers.CheckNode(ctx, c, n, dial.ProbeTimeout)
+	return why.Reason == "" || unclear
 }

@@ -2,6 +2,7 @@ package test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/turnout-mqtt/turnout/api/client"
@@ -60,6 +61,16 @@ func TestRebalanceJob(t *testing.T) {
 			}
 		}
 		return n == p.Moved && closed == p.Moved, fmt.Sprintf("%d connected there, %d disconnected, %d moved", n, closed, p.Moved)
+	})
+	if _, err := w.operator().ChangeMove(w.ctx, res.Move.ID, "revert", client.WriteOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	if back := w.moveEnds(res.Move.ID, "reverted").Progress; back.Reverted != p.Moved {
+		t.Errorf("%+v", back)
+	}
+	w.eventually("them back on the first node", func() (bool, string) {
+		there := first.Connected()
+		return !slices.ContainsFunc(live, func(r *restless) bool { return !slices.Contains(there, r.id) }), fmt.Sprint(there)
 	})
 	if heard := mourner.heard(); len(heard) > 0 {
 		t.Errorf("wills of %v", heard)

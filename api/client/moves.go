@@ -24,6 +24,8 @@ type Move struct {
 	Ended    *time.Time   `json:"ended,omitempty"`
 	Progress MoveProgress `json:"progress"`
 	Version  uint64       `json:"version" doc:"For If-Match; progress does not change it"`
+
+	Reverting bool `json:"reverting,omitempty" doc:"A revert has begun; it may be paused, stopped or over"`
 }
 
 // MaxMoveKeys is how many devices the list of a move may have.
@@ -55,12 +57,17 @@ type MoveWave struct {
 // MoveProgress counts devices.
 type MoveProgress struct {
 	Total    int `json:"total" doc:"Devices that were selected at the start"`
-	Moved    int `json:"moved" doc:"Records changed"`
-	Live     int `json:"live" doc:"Of the moved devices, those that were connected"`
+	Moved    int `json:"moved" doc:"Devices that the target has accepted, and those that were offline when their record changed"`
+	Live     int `json:"live" doc:"Devices that were connected when their record changed"`
 	Arrived  int `json:"arrived" doc:"Of the live devices, those that have connected to their new home"`
-	Missing  int `json:"missing" doc:"Of the live devices, those that did not arrive in time"`
+	Missing  int `json:"missing" doc:"Of the live devices, those that did not arrive in time. After a revert began: those that did not return in time"`
 	Skipped  int `json:"skipped" doc:"Devices that somebody changed or removed before their turn"`
-	Reverted int `json:"reverted,omitempty" doc:"Devices returned by a revert"`
+	Reverted int `json:"reverted,omitempty" doc:"Devices returned by a revert. A connected one counts when its former home has accepted it"`
+
+	Unconfirmed int `json:"unconfirmed,omitempty" doc:"Connected devices whose record changed and that the target has not accepted. With moved, these are all changed records"`
+	Pending     int `json:"pending,omitempty" doc:"Connected devices that the move or its revert still expects"`
+	Diverted    int `json:"diverted,omitempty" doc:"Connected devices that a rule or an operator sent elsewhere before they arrived"`
+	Stayed      int `json:"stayed,omitempty" doc:"At the end: devices that were left alone, because a rule holds them, somebody changed them or their former home is gone"`
 	// Remaining is an estimate.
 	Remaining uint32 `json:"remaining_seconds,omitempty" doc:"Estimated time to the end"`
 }
@@ -72,7 +79,7 @@ type MovePlan struct {
 	Seconds   uint32         `json:"seconds" doc:"Duration at the given rate, without waits"`
 	Begins    *time.Time     `json:"begins,omitempty" doc:"When its window opens; absent: it would begin at once"`
 	Room      *int           `json:"room,omitempty" doc:"Records that the target can take; absent: no limit"`
-	NodesUp   int            `json:"nodes_up" doc:"Nodes of the target that are up"`
+	NodesUp   int            `json:"nodes_up" doc:"Nodes of the target that are up and answer a probe"`
 	LeftOut   map[string]int `json:"left_out,omitempty" doc:"Devices that match but stay, by reason. pinned: an operator pinned them to a node. rule: a routing rule leads them elsewhere. moving: another move has them. unknown: there is no record. elsewhere: not in the cluster of from. at_target: they are there"`
 	Warnings  []string       `json:"warnings,omitempty"`
 	NewRing   bool           `json:"new_ring,omitempty" doc:"The rebalance switches the cluster to the even hash ring, also if no device moves"`

@@ -125,6 +125,13 @@ func (a *app) moveShow() *cobra.Command {
 	})
 }
 
+// What follows the counts of devices that have neither moved nor gone missing.
+const (
+	pendingText  = " have yet to connect to their new home"
+	divertedText = " were sent elsewhere by a rule or an operator before they arrived"
+	stayedText   = " were left alone: a rule holds them, somebody changed them, or their former home is gone"
+)
+
 func moveFields(m *client.Move) []field {
 	p := &m.Progress
 	ended, window, returned, waves := "", "", positive(p.Reverted, ""), []string(nil)
@@ -143,6 +150,8 @@ func moveFields(m *client.Move) []field {
 	return []field{
 		{"move", number(m.ID)}, {"state", m.State}, {"reason", m.Reason}, {"devices", moveText(m)}, {"rate", number(m.Rate) + " per second"}, {"close", m.Close},
 		{"waves", strings.Join(waves, ", ")}, {"window", window}, {"progress", progressText(m)}, {"connected", positive(p.Live, "")}, {"arrived", positive(p.Arrived, "")}, {"missing", positive(p.Missing, "")},
+		{"pending", positive(p.Pending, pendingText)}, {"diverted", positive(p.Diverted, divertedText)},
+		{"stayed", positive(p.Stayed, stayedText)},
 		{"skipped", positive(p.Skipped, " were changed or removed by somebody else")}, {"returned", returned},
 		{"started", m.Started.UTC().Format(time.RFC3339)}, {"ended", ended}, {"by", m.By}, {"version", number(m.Version)},
 	}
@@ -184,12 +193,14 @@ func moveText(m *client.Move) string {
 }
 
 // returns reports whether a move returns its devices, or has done so.
-func returns(m *client.Move) bool { return m.State == "reverting" || m.State == "reverted" }
+func returns(m *client.Move) bool {
+	return m.Reverting || m.State == "reverting" || m.State == "reverted"
+}
 
 func progressText(m *client.Move) string {
 	p := &m.Progress
 	if returns(m) {
-		return fmt.Sprintf("%d of %d returned", p.Reverted, p.Moved)
+		return fmt.Sprintf("%d of %d returned", p.Reverted, p.Moved+p.Unconfirmed)
 	}
 	return fmt.Sprintf("%d of %d moved", p.Moved, p.Total)
 }
@@ -212,6 +223,8 @@ func (a *app) followMove(ctx context.Context, cl *client.Client, verb string, id
 			text += ", about " + remaining(time.Duration(m.Progress.Remaining)*time.Second)
 		case m.State == "running" && coming > 0:
 			text += fmt.Sprintf(", waiting for %d to arrive", coming)
+		case m.State == "reverting" && m.Progress.Pending > 0:
+			text += fmt.Sprintf(", waiting for %d to arrive", m.Progress.Pending)
 		}
 		if m.State == "waiting" || m.State == "paused" {
 			note = m.State
@@ -221,7 +234,7 @@ func (a *app) followMove(ctx context.Context, cl *client.Client, verb string, id
 		}
 		done, total := m.Progress.Moved+m.Progress.Skipped, m.Progress.Total
 		if returns(&m) {
-			done, total = m.Progress.Reverted, m.Progress.Moved
+			done, total = m.Progress.Reverted, m.Progress.Moved+m.Progress.Unconfirmed
 		}
 		p.show(done, total, text, note)
 		switch m.State {
@@ -230,6 +243,9 @@ func (a *app) followMove(ctx context.Context, cl *client.Client, verb string, id
 		case "cancelled":
 			return true, errors.New("the move was cancelled")
 		case "stopped":
+			if m.Reverting {
+				return true, fmt.Errorf("the revert has stopped itself: %s; go on with \"turnout move resume %d\"", m.Reason, id)
+			}
 			return true, fmt.Errorf("the move has stopped itself: %s; go on with \"turnout move resume %d\", or return its devices with \"turnout move revert %d\"", m.Reason, id, id)
 		}
 		return false, nil
@@ -241,8 +257,16 @@ func (a *app) followMove(ctx context.Context, cl *client.Client, verb string, id
 		return errors.Join(a.printJSON(last), err)
 	}
 	if err == nil {
-		if m := last.Progress.Missing; m > 0 && last.State == "done" {
+		if m := last.Progress.Missing; m > 0 && (last.State == "done" || last.Reverting) {
 			fmt.Fprintf(a.stderr, "turnout: %s: %d devices have not arrived; \"turnout move show %d\" lists them\n", verb, m, id)
+		}
+		p := &last.Progress
+		for _, text := range []string{
+			positive(p.Pending, pendingText), positive(p.Diverted, divertedText), positive(p.Stayed, stayedText),
+		} {
+			if text != "" {
+				fmt.Fprintf(a.stderr, "turnout: %s: %s\n", verb, text)
+			}
 		}
 		_, err = fmt.Fprintf(a.stdout, "move %d %s: %s\n", id, last.State, progressText(&last))
 	}

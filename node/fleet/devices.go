@@ -1,13 +1,16 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy"
+	"github.com/turnout-mqtt/turnout/proxy/route"
 )
 
 const (
@@ -17,6 +20,8 @@ const (
 	// silentPause is for how long a gateway is not asked about devices again after it did not answer. Most of the time it has stopped, and its sessions
 	// with it.
 	silentPause = 5 * time.Second
+	// slowTime is how long a gateway may time out before it counts as stopped.
+	slowTime = 15 * time.Second
 	// maxRefusals is how many refusals one answer explains.
 	maxRefusals = 500
 	// devicePlaces is how many sessions of one device an answer has.
@@ -28,6 +33,12 @@ type DeviceState struct {
 	Places  []proxy.Place // of its sessions
 	Refused string        // reason of its last refusal, as metrics show it; empty if there was none
 	Cause   string        // the same in words
+	// Rule is the routing rule that the device would meet if it connected again, nil for none. RuleKnown is false
+	// without a session, and for sessions on gateways of older releases.
+	Rule      *fsm.Rule
+	RuleKnown bool
+	// Unsure says that a gateway has just become slow to answer. It may well have a session of the device.
+	Unsure bool
 }
 
 // devicesRequest asks a gateway about devices. Keys and places are packed, because there are thousands in each batch.
@@ -39,6 +50,8 @@ type devicesRequest struct {
 type devicesReply struct {
 	Places   []byte          `cbor:"1,keyasint,omitempty"` // of sessions: the position of the key, cluster and node, four bytes each
 	Refusals []deviceRefusal `cbor:"2,keyasint,omitempty"` // at most maxRefusals
+	// Rules has the positions of connected devices, four bytes each, by the rule that they would meet; "" is none.
+	Rules map[fsm.RuleName][]byte `cbor:"3,keyasint,omitempty"`
 }
 
 type deviceRefusal struct {
@@ -50,6 +63,11 @@ type deviceRefusal struct {
 
 func (f *Fleet) answerDevices(_ context.Context, r devicesRequest) (out devicesReply, _ error) {
 	positions := map[string]uint32{} // of devices that may have been refused
+	topo, log := f.tables.Topology(), f.entrance.Connections()
+	var rules *route.SessionForecaster
+	if r.Since == 0 && len(topo.Rules.List()) > 0 {
+		rules, out.Rules = route.NewSessionForecaster(topo), map[fsm.RuleName][]byte{}
+	}
 	for b, at := r.Keys, uint32(0); len(b) >= 2; at++ {
 		n := int(binary.BigEndian.Uint16(b))
 		if b = b[2:]; n > len(b) {
@@ -65,12 +83,18 @@ func (f *Fleet) answerDevices(_ context.Context, r devicesRequest) (out devicesR
 			out.Places = binary.BigEndian.AppendUint32(out.Places, at)
 			out.Places = binary.BigEndian.AppendUint32(out.Places, uint32(page[i].Cluster))
 			out.Places = binary.BigEndian.AppendUint32(out.Places, uint32(page[i].Node))
+			if s := &page[i]; rules != nil {
+				name := rules.FindRule(&route.SessionFacts{
+					Key: key, ClientID: s.ClientID, Username: log.FindUsername(string(key), s.ClientID, int64(s.Begun)),
+					Listener: s.Listener, Source: s.Remote.Addr(), Protocol: s.Version, Tenant: s.Tenant,
+				})
+				out.Rules[name] = binary.BigEndian.AppendUint32(out.Rules[name], at)
+			}
 		}
 		if r.Since > 0 {
 			positions[string(key)] = at
 		}
 	}
-	log := f.entrance.Connections()
 	if len(positions) == 0 || log == nil {
 		return out, nil
 	}
@@ -92,6 +116,25 @@ func (f *Fleet) answerDevices(_ context.Context, r devicesRequest) (out devicesR
 type silence struct {
 	mu    sync.Mutex
 	until map[fsm.GatewayID]time.Time
+	slow  map[fsm.GatewayID]time.Time // since when all requests have timed out
+}
+
+func (s *silence) noteTimeout(id fsm.GatewayID, timedOut bool, now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.slow == nil {
+		s.slow = map[fsm.GatewayID]time.Time{}
+	}
+	if s.slow[id] = cmp.Or(s.slow[id], now); !timedOut {
+		delete(s.slow, id)
+	}
+}
+
+// isSlow reports whether a gateway began to time out a moment ago.
+func (s *silence) isSlow(id fsm.GatewayID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return time.Since(s.slow[id]) < slowTime
 }
 
 func (s *silence) lasts(id fsm.GatewayID, now time.Time) bool {
@@ -114,6 +157,7 @@ func (s *silence) note(ids []fsm.GatewayID, now time.Time) {
 }
 
 // FindDevices asks all gateways where devices are connected. With a since above 0, it also says why those that have no session were refused in that time.
+// Otherwise it says which rules the connected ones would meet.
 // The result has a state for each key. missing are gateways that did not answer now or a moment ago.
 func (f *Fleet) FindDevices(ctx context.Context, keys []fsm.DeviceKey, since time.Duration) (states []DeviceState, missing []fsm.GatewayID) {
 	request := devicesRequest{Since: since.Milliseconds()}
@@ -136,6 +180,7 @@ func (f *Fleet) FindDevices(ctx context.Context, keys []fsm.DeviceKey, since tim
 	var mu sync.Mutex                // guards both
 	failed := f.each(ctx, ids, func(ctx context.Context, id fsm.GatewayID) error {
 		reply, err := ask[devicesReply](ctx, &f.gateways, id, callDevices, request)
+		f.silent.noteTimeout(id, err != nil && time.Since(now) > devicesWait/2, now)
 		if err != nil {
 			return err
 		}
@@ -148,6 +193,7 @@ func (f *Fleet) FindDevices(ctx context.Context, keys []fsm.DeviceKey, since tim
 				})
 			}
 		}
+		reply.copyRules(f.tables.Topology().Rules, states)
 		for _, r := range reply.Refusals {
 			if at := int(r.At); at < len(states) && r.Last > last[at] {
 				states[at].Refused, states[at].Cause, last[at] = r.Reason, string(r.Cause), r.Last
@@ -156,5 +202,24 @@ func (f *Fleet) FindDevices(ctx context.Context, keys []fsm.DeviceKey, since tim
 		return nil
 	})
 	f.silent.note(failed, now)
-	return states, append(missing, failed...)
+	if missing = append(missing, failed...); slices.ContainsFunc(missing, f.silent.isSlow) {
+		for i := range states {
+			states[i].Unsure = len(states[i].Places) == 0
+		}
+	}
+	return states, missing
+}
+
+func (r *devicesReply) copyRules(rules *fsm.Rules, states []DeviceState) {
+	for name, b := range r.Rules {
+		var rule *fsm.Rule
+		if i := rules.Find(name); i >= 0 {
+			rule = &rules.Items[i]
+		}
+		for ; len(b) >= 4; b = b[4:] {
+			if at := int(binary.BigEndian.Uint32(b)); at < len(states) {
+				states[at].Rule, states[at].RuleKnown = cmp.Or(states[at].Rule, rule), true
+			}
+		}
+	}
 }

@@ -1,40 +1,90 @@
 package moves
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/fleet"
+	"github.com/turnout-mqtt/turnout/proxy"
 	"github.com/turnout-mqtt/turnout/proxy/budget"
+	"github.com/turnout-mqtt/turnout/proxy/route"
 )
 
 const (
-	// firstLook is how long after its move a device is looked for. One that was refused by then is missing. Others have the time of the move.
+	// firstLook is how long a device that was refused may try again before it is missing.
 	firstLook = 5 * time.Second
-	// maxUnsure is how often a device may be looked for again because a gateway did not answer.
-	maxUnsure = 3
+	// unsureTime is how much longer a device may take while a gateway does not answer.
+	unsureTime = 15 * time.Second
+	// quickLook is the pause between looks at devices that have just moved.
+	quickLook = 50 * time.Millisecond
 )
 
-// arrival is a device that was disconnected and should connect to its new home. Most are known to have arrived by their bindings, without being asked for.
+// arrival is a device that was connected when its record changed.
 type arrival struct {
-	key    fsm.DeviceKey
-	since  time.Time
-	unsure int
+	key     fsm.DeviceKey
+	to      *target
+	since   time.Time
+	refused bool
+	marked  bool // its record has its stage; false in a revert below fsm.FeaturesFourth
 }
 
-// arrivals are the devices on their way. A new leader finds them in the records.
+// arrivals are the devices that a worker expects. A new leader finds them in the records.
 type arrivals struct {
-	early, late []arrival      // before and after their first look, in the order of time
-	causes      map[string]int // why devices are missing, in words
-	throttled   int            // devices that were refused because too many connected
+	inFlight  []arrival      // the move waits for these; the oldest first
+	overdue   []arrival      // it does not wait for these, but counts them if they come
+	causes    map[string]int // why devices are missing, in words
+	throttled int            // devices that were refused because too many connected
+	rejected  int            // devices that connected again and were refused or led elsewhere
 }
 
-func (a *arrivals) waiting() bool { return len(a.early)+len(a.late) > 0 }
+// arrivalCounts are the connected devices of a move, or of its revert once that has begun.
+type arrivalCounts struct{ pending, arrived, missing, diverted int }
 
-// reason returns a sentence with the most frequent cause, empty if none is known.
-func (a *arrivals) reason() string {
+func countArrivals(m *fsm.Move, p *fsm.MoveProgress) arrivalCounts {
+	if m.Reverting {
+		pending := p.BackLive - p.BackArrived - p.BackMissing - p.BackDiverted
+		return arrivalCounts{int(pending), int(p.BackArrived), int(p.BackMissing), int(p.BackDiverted)}
+	}
+	return arrivalCounts{int(p.Live - p.Arrived - p.Missing), int(p.Arrived), int(p.Missing), int(p.Diverted)}
+}
+
+// countSinceResume returns how many devices have arrived, and how many have not, since an operator let the move go on.
+func countSinceResume(m *fsm.Move) (arrived, failed int) {
+	now, then := countArrivals(m, &m.Progress), countArrivals(m, &m.Judged)
+	return max(0, now.arrived-then.arrived), max(0, now.missing+now.diverted-then.missing-then.diverted)
+}
+
+func awaitedStages(m *fsm.Move) (live, missing fsm.MoveStage) {
+	if m.Reverting {
+		return fsm.StageBackLive, fsm.StageBackMissing
+	}
+	return fsm.StageLive, fsm.StageMissing
+}
+
+func collectKeys(list []arrival) []fsm.DeviceKey {
+	keys := make([]fsm.DeviceKey, len(list))
+	for i := range list {
+		keys[i] = list[i].key
+	}
+	return keys
+}
+
+func (a *arrivals) expectDevice(device arrival, wait bool) {
+	if !wait {
+		a.overdue = append(a.overdue, device)
+		return
+	}
+	a.inFlight = append(a.inFlight, device)
+	device.to.inFlight++
+	device.to.peak = max(device.to.peak, device.to.inFlight)
+}
+
+// describeCause returns a sentence with the most frequent cause, empty if none is known.
+func (a *arrivals) describeCause() string {
 	cause, most := "", 0
 	for c, n := range a.causes {
 		if n > most || n == most && c < cause {
@@ -47,105 +97,174 @@ func (a *arrivals) reason() string {
 	return fmt.Sprintf(" The most frequent cause: %s.", cause)
 }
 
-// recall finds the devices that are still on their way, after a pause or in a new term.
-func (w *worker) recall(ctx context.Context) {
+// recallArrivals finds the devices that the records still expect.
+func (w *worker) recallArrivals(ctx context.Context, m *fsm.Move) {
+	if c := countArrivals(m, &m.Progress); c.pending+c.missing == 0 {
+		return
+	}
+	var owner func(fsm.DeviceKey) *fsm.Node
+	if c := w.tables.Topology().Cluster(m.Spec.To); c != nil && m.Spec.Rebalance {
+		owner, _ = route.Owners(c) // without a ring, no device can connect either
+	}
 	now := time.Now()
-	_ = eachDevice(ctx, w.tables, "", fsm.DeviceFilter{Moved: w.id, Stage: fsm.StageLive}, func(d *fsm.Device) {
-		w.arrivals.early = append(w.arrivals.early, arrival{key: d.Key, since: now})
+	live, missing := awaitedStages(m)
+	_ = eachDevice(ctx, w.tables, "", fsm.DeviceFilter{Moved: w.id}, func(d *fsm.Device) {
+		if d.Moved.Stage != live && d.Moved.Stage != missing {
+			return
+		}
+		to := proxy.Place{Cluster: d.Cluster}
+		if owner != nil {
+			to.Node = cmp.Or(d.Binding, cmp.Or(owner(d.Key), &fsm.Node{}).ID)
+		}
+		wait := d.Moved.Stage == live && m.Spec.Close != fsm.CloseNextConnect
+		w.arrivals.expectDevice(arrival{key: d.Key, to: w.findTarget(to), since: now, marked: true}, wait)
 	})
 }
 
-// look finds out what became of the devices that are due.
-func (w *worker) look(ctx context.Context, m *fsm.Move, now time.Time) {
-	arrive := time.Duration(m.Spec.Arrive) * time.Second
-	var due []arrival
-	due, w.arrivals.early = w.due(w.arrivals.early, now.Add(-min(firstLook, arrive/2)))
-	first := len(due)
-	late, rest := w.due(w.arrivals.late, now.Add(-arrive))
-	due, w.arrivals.late = append(due, late...), rest
-	var arrived, missing []fsm.DeviceKey
-	for from := 0; from < len(due) && ctx.Err() == nil; from += fsm.MaxBatch {
-		part := due[from:min(from+fsm.MaxBatch, len(due))]
-		keys := make([]fsm.DeviceKey, len(part))
-		for i := range part {
-			keys[i] = part[i].key
+// outcome is what a look at an expected device finds.
+type outcome uint8
+
+const (
+	onItsWay outcome = iota
+	seenAtTarget
+	boundAtTarget // its binding has counted it already
+	atStandby
+	timedOut
+	ledElsewhere
+	changedByOperator
+)
+
+// checkArrivals finds out what became of the expected devices, when that is due. The longer nothing has moved, the less
+// often it looks.
+func (w *worker) checkArrivals(ctx context.Context, m *fsm.Move) {
+	a, now := &w.arrivals, time.Now()
+	quiet := now.Sub(w.lastBatch)
+	if !now.Before(w.lookAt) {
+		list := a.inFlight
+		a.inFlight = nil
+		for len(list) > 0 {
+			list = w.settleBatch(ctx, m, list, true)
 		}
-		states, silent := w.fleet.FindDevices(ctx, keys, now.Sub(part[0].since)+time.Second)
-		for i, a := range part {
-			switch w.judge(m, &a, &states[i], from+i < first, len(silent) > 0, now) {
-			case fsm.StageArrived:
-				arrived = append(arrived, a.key)
-			case fsm.StageMissing:
-				missing = append(missing, a.key)
-			default:
-				w.arrivals.late = append(w.arrivals.late, a)
-			}
-		}
+		w.lookAt = time.Now().Add(min(max(quiet/5, quickLook), glance))
 	}
-	w.mark(ctx, fsm.StageArrived, arrived)
-	w.mark(ctx, fsm.StageMissing, missing)
+	if list := a.overdue; !now.Before(w.overdueAt) && len(list) > 0 {
+		a.overdue = nil
+		rest := w.settleBatch(ctx, m, list, false)
+		a.overdue = append(rest, a.overdue...)
+		w.overdueAt = now.Add(min(max(quiet/100, glance), time.Minute))
+	}
 }
 
-// due takes those off a queue that are on their way since before a time, and leaves out those that have arrived or that somebody has changed.
-func (w *worker) due(queue []arrival, before time.Time) (due, rest []arrival) {
-	for len(queue) > 0 && !queue[0].since.After(before) {
-		if d, _ := w.tables.Device(queue[0].key); d.Moved.By == w.id && d.Moved.Stage == fsm.StageLive {
-			due = append(due, queue[0])
+// settleBatch looks for the first devices of a list, writes what became of them, and queues again those that are still
+// expected. It returns the rest of the list.
+func (w *worker) settleBatch(ctx context.Context, m *fsm.Move, list []arrival, inFlight bool) []arrival {
+	keys := collectKeys(list[:min(len(list), fsm.MaxBatch)])
+	keys = keys[:fitting(keys)]
+	states, silent := w.fleet.FindDevices(ctx, keys, time.Since(list[0].since)+quickLook)
+	outcomes, marks := make([]outcome, len(keys)), map[outcome][]fsm.DeviceKey{}
+	for i := range keys {
+		o := w.judgeArrival(m, &list[i], &states[i], len(silent) > 0)
+		if outcomes[i] = o; list[i].marked && (o == seenAtTarget || o == timedOut && inFlight) {
+			marks[o] = append(marks[o], keys[i])
 		}
-		queue = queue[1:]
 	}
-	return due, queue
+	if !w.markDevices(ctx, fsm.StageArrived, marks[seenAtTarget]) || !w.markDevices(ctx, fsm.StageMissing, marks[timedOut]) {
+		clear(outcomes) // the next look tries again
+	}
+	for i, o := range outcomes {
+		if o == seenAtTarget || o == boundAtTarget {
+			list[i].to.noteArrival(list[i].since)
+			w.tested, w.inherited = true, 0
+		}
+	}
+	for i, o := range outcomes {
+		if inFlight {
+			list[i].to.inFlight--
+			w.countFailure(&list[i], o, &states[i])
+		}
+		if o == onItsWay || o == timedOut || o == atStandby {
+			w.arrivals.expectDevice(list[i], inFlight && o == onItsWay)
+		}
+	}
+	return list[len(keys):]
 }
 
-// judge says what became of a device; StageLive: it is still on its way. early is its first look, unsure that a gateway did not answer.
-func (w *worker) judge(m *fsm.Move, a *arrival, s *fleet.DeviceState, early, unsure bool, now time.Time) fsm.MoveStage {
-	d, _ := w.tables.Device(a.key)
-	for _, p := range s.Places {
-		if p.Cluster == d.Cluster && (!m.Spec.Rebalance || p.Node != d.Moved.Node) || w.standsIn(p.Cluster, &d) {
-			return fsm.StageArrived
-		}
-	}
+// judgeArrival says what became of a device. unsure is whether a gateway did not answer.
+func (w *worker) judgeArrival(m *fsm.Move, a *arrival, s *fleet.DeviceState, unsure bool) outcome {
+	d, known := w.tables.Device(a.key)
+	to := a.to.place
+	atTarget := func(p proxy.Place) bool { return p.Cluster == to.Cluster && (to.Node == 0 || p.Node == to.Node) }
 	switch {
-	case len(s.Places) > 0: // its session is not closed yet
-		a.since = now
-		return fsm.StageLive
-	case early && s.Refused == "":
-		return fsm.StageLive
-	case !early && unsure && a.unsure < maxUnsure:
-		a.unsure++
-		a.since = now.Add(firstLook - time.Duration(m.Spec.Arrive)*time.Second)
-		return fsm.StageLive
+	case d.Moved.By == w.id && d.Moved.Stage == fsm.StageArrived:
+		return boundAtTarget
+	case slices.ContainsFunc(s.Places, atTarget):
+		return seenAtTarget
+	case known && d.Cluster != to.Cluster && d.Origin == fsm.OriginPlaced:
+		return ledElsewhere
+	case d.Cluster != to.Cluster, a.marked && d.Moved.By != w.id:
+		return changedByOperator
+	case slices.ContainsFunc(s.Places, func(p proxy.Place) bool { return w.isAtStandby(p.Cluster, &d) }):
+		return atStandby
 	}
-	switch budget.Limit(s.Refused) {
-	case budget.ClusterRate, budget.NodeRate:
+	topo, limit := w.tables.Topology(), time.Duration(m.Spec.Arrive)*time.Second
+	switch c := topo.ClusterByID(to.Cluster); {
+	case len(s.Places) > 0 && (topo.Settings.Closing.Rate() == 0 || c != nil && c.OnStandby):
+		a.since = time.Now() // nobody closes its session for now
+	case len(s.Places) == 0 && s.Refused != "":
+		limit = min(firstLook, limit/2)
+	case unsure:
+		limit += unsureTime
+	}
+	if time.Since(a.since) < limit {
+		return onItsWay
+	}
+	return timedOut
+}
+
+// countFailure notes if a device in flight was refused or has failed to arrive.
+func (w *worker) countFailure(a *arrival, o outcome, s *fleet.DeviceState) {
+	if s.Refused != "" && !a.refused {
+		a.refused = true
+		a.to.noteRefusal(a.since)
+	}
+	switch o {
+	case timedOut, atStandby:
+		w.arrivals.causes[cmp.Or(w.explainAbsence(s), "the device did not connect again")]++
+	case ledElsewhere:
+		w.arrivals.causes["a routing rule led the device elsewhere"]++
+	default:
+		return
+	}
+	a.to.noteFailure(a.since)
+	if a.refused || o == ledElsewhere {
+		w.arrivals.rejected++
+	}
+	if limit := budget.Limit(s.Refused); limit == budget.ClusterRate || limit == budget.NodeRate {
 		w.arrivals.throttled++
 	}
-	cause := s.Cause
-	if cause == "" {
-		cause = "the device did not connect again"
-	}
-	w.arrivals.causes[cause]++
-	return fsm.StageMissing
 }
 
-// standsIn reports whether a device is at the standby of its cluster, which it returns from without the move. A device that came from that very cluster may
+// explainAbsence says why a device is not at its target. It is empty if no gateway has heard of the device.
+func (m *Moves) explainAbsence(s *fleet.DeviceState) string {
+	if len(s.Places) > 0 {
+		return "the device is connected to " + describePlace(m.tables.Topology(), s.Places[0])
+	}
+	return s.Cause
+}
+
+// isAtStandby reports whether a device is at the standby of its cluster, which it returns from without the move. A device that came from that very cluster may
 // just not have been disconnected yet.
-func (w *worker) standsIn(at fsm.ClusterID, d *fsm.Device) bool {
+func (w *worker) isAtStandby(at fsm.ClusterID, d *fsm.Device) bool {
 	topo := w.tables.Topology()
 	home, standby := topo.ClusterByID(d.Cluster), topo.ClusterByID(at)
 	return home != nil && standby != nil && home.Spec.Standby == standby.Name && d.Moved.Cluster != at
 }
 
-// mark writes what became of devices. What fails is tried again with the next look.
-func (w *worker) mark(ctx context.Context, stage fsm.MoveStage, keys []fsm.DeviceKey) {
-	for len(keys) > 0 {
-		n := fitting(keys)
-		if _, err := w.propose(ctx, &fsm.MarkMoveDevices{Move: w.id, Stage: stage, Keys: keys[:n]}); err != nil {
-			for _, key := range keys {
-				w.arrivals.late = append(w.arrivals.late, arrival{key: key})
-			}
-			return
-		}
-		keys = keys[n:]
+// markDevices writes what became of devices, and reports whether it could.
+func (w *worker) markDevices(ctx context.Context, stage fsm.MoveStage, keys []fsm.DeviceKey) bool {
+	if len(keys) == 0 {
+		return true
 	}
+	_, err := w.propose(ctx, &fsm.MarkMoveDevices{Move: w.id, Stage: stage, Keys: keys})
+	return err == nil
 }

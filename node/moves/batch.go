@@ -22,11 +22,12 @@ type scan struct {
 	after    fsm.DeviceKey   // where the search goes on
 	turn     fsm.DeviceKey   // the last device that had its turn, as the tables say
 	ended    bool
+	searched int // how many of found were no canaries
 }
 
-// fill finds devices until there are n, or no more. After a change of clusters or rules, or a batch of another leader, it begins again behind the last device
+// fillScan finds devices until there are n, or no more. After a change of clusters or rules, or a batch of another leader, it begins again behind the last device
 // that had its turn.
-func (w *worker) fill(ctx context.Context, m *fsm.Move, n int) error {
+func (w *worker) fillScan(ctx context.Context, m *fsm.Move, n int) error {
 	s := &w.scan
 	if topo := w.tables.Topology(); s.selector == nil || s.turn != m.After || !sameChoice(s.selector.topo, topo, &m.Spec) {
 		*s = scan{after: m.After, turn: m.After}
@@ -68,50 +69,126 @@ func sameChoice(was, is *fsm.Topology, spec *fsm.MoveSpec) bool {
 	return was.Rules == is.Rules && was.Settings.Identity == is.Settings.Identity
 }
 
-// batch moves the next devices, but not more than most, and returns the time until the next batch.
-func (w *worker) batch(ctx context.Context, m *fsm.Move, most int) time.Duration {
-	want := min(most, max(1, int(m.Spec.Rate)/batchesPerSecond), fsm.MaxBatch)
-	if err := w.fill(ctx, m, want); err != nil {
-		if ctx.Err() != nil {
-			return retryPause
+// batch is the next devices to move.
+type batch struct {
+	keys      []fsm.DeviceKey
+	live      []byte // as in fsm.MoveDevices
+	connected []arrival
+	used      int           // how many of the offered devices it has dealt with
+	wait      time.Duration // until the next one may move
+}
+
+// moveBatch moves the next devices, but not more than most, and returns the time until the next step.
+func (w *worker) moveBatch(ctx context.Context, m *fsm.Move, most int) time.Duration {
+	if err := w.fillScan(ctx, m, most); err != nil {
+		return w.stopAfter(ctx, err)
+	}
+	keys := w.scan.found[:min(most, len(w.scan.found))]
+	if len(keys) == 0 {
+		return w.finishMove(ctx)
+	}
+	b := w.chooseBatch(ctx, m, keys[:fitting(keys)], most, false)
+	if len(b.keys) > 0 {
+		if pause := w.commitBatch(ctx, m, b, keys[b.used-1]); pause > 0 {
+			return pause
 		}
-		return w.note(ctx, fsm.MoveStop, messageOf(err))
 	}
-	keys := w.scan.found[:min(want, len(w.scan.found))]
-	if keys = keys[:fitting(keys)]; len(keys) == 0 {
-		return w.finish(ctx, m)
+	w.scan.found, w.scan.searched = w.scan.found[b.used:], 0
+	return b.wait
+}
+
+// chooseBatch goes through devices until it has most of them or one has to wait: for its target, for room among the
+// devices in flight, or for the close rate. It passes over those that must stay.
+func (w *worker) chooseBatch(ctx context.Context, m *fsm.Move, keys []fsm.DeviceKey, most int, onlyConnected bool) *batch {
+	states, _ := w.fleet.FindDevices(ctx, keys, 0) // the sessions of a gateway that has stopped are gone
+	b, s := &batch{live: make([]byte, (len(keys)+7)/8)}, w.scan.selector
+	closes, chosen := w.closesSessions(m), map[*target]int{}
+	for ; b.used < len(keys) && len(b.keys) < most; b.used++ {
+		key, state := keys[b.used], &states[b.used]
+		connected := len(state.Places) > 0
+		if state.Unsure {
+			b.wait = glance
+			break
+		}
+		if onlyConnected && !connected {
+			continue
+		}
+		d, _ := w.tables.Device(key)
+		place := s.findDestination(&d)
+		if s.mustStay(&d, state, place) {
+			continue
+		}
+		to := w.findTarget(place)
+		if !w.probeTarget(ctx, to) {
+			b.wait = glance
+			break
+		}
+		if connected && closes {
+			if chosen[to]++; chosen[to] > to.countRoom() {
+				w.full = to
+				break
+			}
+			if got, wait := w.live.take(time.Now(), w.tables.Topology().Settings.Closing.Rate(), 1); got == 0 {
+				b.wait = wait
+				break
+			}
+		}
+		if connected {
+			b.live[len(b.keys)/8] |= 1 << (len(b.keys) % 8)
+			b.connected = append(b.connected, arrival{key: key, to: to})
+		}
+		b.keys = append(b.keys, key)
 	}
-	live, n, wait := w.connected(ctx, m, keys)
-	if keys = keys[:n]; n == 0 {
-		return wait
-	}
-	now := time.Now()
-	_, err := w.propose(ctx, &fsm.MoveDevices{Move: w.id, From: m.After, To: keys[n-1], Keys: keys, Live: live, Millis: now.UnixMilli()})
+	return b
+}
+
+func (w *worker) canTrack() bool { return w.tables.Topology().Features >= fsm.FeaturesFourth }
+
+// closesSessions reports whether a change of their record disconnects devices.
+func (w *worker) closesSessions(m *fsm.Move) bool {
+	return m.Spec.Close != fsm.CloseNextConnect && (!m.Reverting || !m.Spec.Rebalance || w.canTrack())
+}
+
+// commitBatch changes the records. turn is the last device that has then had its turn. It returns 0, or the pause after
+// a failure.
+func (w *worker) commitBatch(ctx context.Context, m *fsm.Move, b *batch, turn fsm.DeviceKey) time.Duration {
+	now, closes, track := time.Now(), w.closesSessions(m), w.canTrack()
+	_, err := w.propose(ctx, &fsm.MoveDevices{
+		Move: w.id, From: m.After, To: turn, Keys: b.keys, Live: b.live, Millis: now.UnixMilli(), Track: track,
+	})
 	if err != nil {
-		w.scan = scan{} // perhaps it was applied all the same: the tables say where to go on
-		switch fsm.CodeOf(err) {
-		case fsm.CodeConflict:
+		if fsm.CodeOf(err) == fsm.CodeInUse {
+			return w.stopAfter(ctx, err)
+		}
+		w.version = 0 // perhaps it was applied all the same: the tables say where to go on
+		if fsm.CodeOf(err) == fsm.CodeConflict {
 			return minPause
-		case fsm.CodeInUse:
-			return w.note(ctx, fsm.MoveStop, messageOf(err))
 		}
 		if ctx.Err() == nil {
 			w.log.Warn("devices could not be moved; trying again", "error", err)
 		}
 		return retryPause
 	}
-	if !m.Reverting && m.Spec.Close != fsm.CloseNextConnect {
-		for i, key := range keys {
-			if live[i/8]&(1<<(i%8)) != 0 {
-				w.arrivals.early = append(w.arrivals.early, arrival{key: key, since: now})
-			}
-		}
+	for _, a := range b.connected {
+		a.since, a.marked = now, track || !m.Reverting
+		w.arrivals.expectDevice(a, closes)
 	}
-	w.scan.found, w.scan.turn = w.scan.found[n:], keys[n-1]
-	takes := time.Duration(n) * time.Second / time.Duration(m.Spec.Rate)
+	if w.scan.turn, w.lastBatch = turn, now; w.lookAt.Sub(now) > quickLook {
+		w.lookAt = now.Add(quickLook)
+	}
+	takes := time.Duration(len(b.keys)) * time.Second / time.Duration(m.Spec.Rate)
 	w.ideal = later(w.ideal, now.Add(-catchUp)).Add(takes)
 	w.next = later(w.ideal, now.Add(takes*4/5))
-	return max(time.Until(w.next), wait)
+	return 0
+}
+
+// finishMove ends a move whose devices all had their turn, once none is in flight.
+func (w *worker) finishMove(ctx context.Context) time.Duration {
+	if len(w.arrivals.inFlight) > 0 {
+		return glance
+	}
+	w.log.Info("move finished")
+	return w.note(ctx, fsm.MoveFinish, "")
 }
 
 func later(a, b time.Time) time.Time {
@@ -128,41 +205,4 @@ func messageOf(err error) string {
 		return refused.Message
 	}
 	return err.Error()
-}
-
-// connected finds out which devices are connected. n is how many of all may move now, because sessions are closed at the rate of the fleet; wait is how
-// long to wait for the next one.
-func (w *worker) connected(ctx context.Context, m *fsm.Move, keys []fsm.DeviceKey) (live []byte, n int, wait time.Duration) {
-	states, _ := w.fleet.FindDevices(ctx, keys, 0) // the sessions of a gateway that does not answer are closed all the same
-	live = make([]byte, (len(keys)+7)/8)
-	count := 0
-	for i := range states {
-		if len(states[i].Places) > 0 {
-			live[i/8] |= 1 << (i % 8)
-			count++
-		}
-	}
-	if m.Spec.Close == fsm.CloseNextConnect || count == 0 {
-		return live, len(keys), 0
-	}
-	may, wait := w.live.take(time.Now(), w.tables.Topology().Settings.Closing.Rate(), count)
-	for n = range keys {
-		if live[n/8]&(1<<(n%8)) == 0 {
-			continue
-		}
-		if may == 0 {
-			return live, n, wait
-		}
-		may--
-	}
-	return live, len(keys), 0
-}
-
-// finish ends the move when all devices had their turn and those that were connected have arrived, or are known to be missing.
-func (w *worker) finish(ctx context.Context, m *fsm.Move) time.Duration {
-	if p := &m.Progress; w.arrivals.waiting() && p.Live > p.Arrived+p.Missing { // those that have arrived may wait for a look all the same
-		return glance
-	}
-	w.log.Info("move finished")
-	return w.note(ctx, fsm.MoveFinish, "")
 }

@@ -100,10 +100,7 @@ func moveJSON(m *fsm.Move) client.Move {
 	p := &m.Progress
 	out := client.Move{
 		MoveSpec: specJSON(&m.Spec), ID: uint64(m.ID), State: m.State.String(), Reason: m.Reason, By: m.By, Started: time.UnixMilli(m.Started).UTC(), Version: m.Version,
-		Listed: m.Spec.Listed,
-		Progress: client.MoveProgress{
-			Total: int(p.Total), Moved: int(p.Moved), Live: int(p.Live), Arrived: int(p.Arrived), Missing: int(p.Missing), Skipped: int(p.Skipped), Reverted: int(p.Reverted),
-		},
+		Listed: m.Spec.Listed, Reverting: m.Reverting, Progress: reportProgress(m),
 	}
 	if m.Ended != 0 {
 		ended := time.UnixMilli(m.Ended).UTC()
@@ -124,6 +121,24 @@ func moveJSON(m *fsm.Move) client.Move {
 	return out
 }
 
+// reportProgress claims a connected device as moved or returned only after its arrival. The tables count records.
+func reportProgress(m *fsm.Move) client.MoveProgress {
+	p, c := &m.Progress, countArrivals(m, &m.Progress)
+	unconfirmed := int(p.Live - p.Arrived + p.Diverted)
+	out := client.MoveProgress{
+		Total: int(p.Total), Moved: int(p.Moved) - unconfirmed, Unconfirmed: unconfirmed, Skipped: int(p.Skipped),
+		Live: int(p.Live), Arrived: int(p.Arrived), Reverted: int(p.Reverted - p.BackLive + p.BackArrived),
+		Pending: c.pending, Missing: c.missing, Diverted: c.diverted,
+	}
+	switch m.State {
+	case fsm.MoveDone:
+		out.Stayed = max(0, int(p.Total)-int(p.Moved+p.Skipped))
+	case fsm.MoveReverted:
+		out.Stayed = int(p.Moved - p.Reverted)
+	}
+	return out
+}
+
 // ListMoves implements api.Moves.
 func (m *Moves) ListMoves() []client.Move {
 	out := []client.Move{}
@@ -140,26 +155,27 @@ func (m *Moves) MissingDevices(ctx context.Context, id uint64, limit int) (missi
 		return nil, false, fsm.NewError(fsm.CodeNotFound, "move", "no such move")
 	}
 	missing = []client.MissingDevice{}
-	keys, more, err := m.missing(ctx, move.ID, limit)
+	keys, more, err := m.listMissing(ctx, move, limit)
 	if err != nil {
 		return nil, false, err
 	}
 	for part := range slices.Chunk(keys, fsm.MaxBatch) {
 		states, _ := m.fleet.FindDevices(ctx, part, max(time.Since(time.UnixMilli(move.Started)), time.Second))
 		for i, key := range part {
-			missing = append(missing, client.MissingDevice{Key: string(key), Last: states[i].Cause})
+			missing = append(missing, client.MissingDevice{Key: string(key), Last: m.explainAbsence(&states[i])})
 		}
 	}
 	return missing, more, nil
 }
 
-// missing returns up to limit devices that did not arrive.
-func (m *Moves) missing(ctx context.Context, id fsm.MoveID, limit int) (keys []fsm.DeviceKey, more bool, err error) {
+// listMissing returns up to limit devices that did not arrive.
+func (m *Moves) listMissing(ctx context.Context, move *fsm.Move, limit int) (keys []fsm.DeviceKey, more bool, err error) {
+	_, stage := awaitedStages(move)
 	for after := fsm.DeviceKey(""); ; {
 		if err := ctx.Err(); err != nil {
 			return nil, false, err
 		}
-		page, next := m.tables.Devices(after, fsm.MaxBatch, fsm.DeviceFilter{Moved: id, Stage: fsm.StageMissing})
+		page, next := m.tables.Devices(after, fsm.MaxBatch, fsm.DeviceFilter{Moved: move.ID, Stage: stage})
 		for i := range page {
 			if len(keys) == limit {
 				return keys, true, nil

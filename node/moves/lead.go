@@ -30,7 +30,7 @@ func (m *Moves) Lead(ctx context.Context) {
 		m.alarm(alarmText(moves))
 		open := map[fsm.MoveID]bool{}
 		for _, move := range moves {
-			if !move.State.Open() {
+			if c := countArrivals(move, &move.Progress); !move.State.Open() && c.pending+c.missing == 0 {
 				continue
 			}
 			open[move.ID] = true

@@ -21,7 +21,7 @@ type Fleet interface {
 	FindDevices(ctx context.Context, keys []fsm.DeviceKey, since time.Duration) (states []fleet.DeviceState, missing []fsm.GatewayID)
 }
 
-// Options are what Moves are made of. All are needed but the logger.
+// Options are what Moves are made of. All are needed but the probe and the logger.
 type Options struct {
 	Tables   *fsm.Tables
 	Proposer Proposer
@@ -31,6 +31,8 @@ type Options struct {
 	// Alarm puts the alarm about moves on, or changes its text; an empty text takes it off.
 	Alarm  func(text string)
 	Logger *slog.Logger
+	// Probe reports whether a node answers when it is dialled as devices dial it. nil: the tables are believed.
+	Probe func(context.Context, *fsm.Cluster, fsm.Node) bool
 }
 
 // Moves plans, starts and carries out moves of devices. It implements api.Moves.
@@ -40,6 +42,7 @@ type Moves struct {
 	fleet    Fleet
 	barrier  func(context.Context) (uint64, error)
 	alarm    func(text string)
+	probe    func(context.Context, *fsm.Cluster, fsm.Node) bool
 	log      *slog.Logger
 	live     allowance // of devices that are connected, for all moves together
 }
@@ -49,7 +52,10 @@ func New(o Options) *Moves {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Moves{tables: o.Tables, proposer: o.Proposer, fleet: o.Fleet, barrier: o.Barrier, alarm: o.Alarm, log: o.Logger}
+	return &Moves{
+		tables: o.Tables, proposer: o.Proposer, fleet: o.Fleet, barrier: o.Barrier, alarm: o.Alarm, log: o.Logger,
+		probe: o.Probe,
+	}
 }
 
 // writeWait is for the outcome of one command.

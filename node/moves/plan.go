@@ -9,6 +9,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy"
 )
 
 // maxAsked is for how many devices of a plan the gateways are asked for sessions. Records are in the order of their keyed hashes, so the first ones are a
@@ -23,6 +24,7 @@ type plan struct {
 	leftOut   map[verdict]int
 	uncertain int
 	keys      []fsm.DeviceKey // those of the list that move
+	targets   map[proxy.Place]bool
 
 	asked, connected int
 	missing          []fsm.GatewayID
@@ -64,22 +66,19 @@ func (m *Moves) newPlan(ctx context.Context, spec fsm.MoveSpec, keys []string, a
 	if err != nil {
 		return nil, planError(err)
 	}
-	p := &plan{spec: spec, evenRing: evenRing, leftOut: map[verdict]int{}}
-	var sample []fsm.DeviceKey
+	p := &plan{spec: spec, evenRing: evenRing, leftOut: map[verdict]int{}, targets: map[proxy.Place]bool{}}
+	var sample []fsm.Device
 	add := func(d *fsm.Device) {
-		v := s.judge(d)
-		if v != taken {
+		switch v := s.judge(d); {
+		case v != taken:
 			p.leftOut[v]++
-			return
-		}
-		if p.devices++; spec.Listed {
-			p.keys = append(p.keys, d.Key)
-		}
-		if ask && p.devices <= maxAsked {
-			if sample = append(sample, d.Key); len(sample) == fsm.MaxBatch {
-				m.ask(ctx, p, sample)
+		case ask && p.asked < maxAsked, s.dependsOnSession(d):
+			if sample = append(sample, *d); len(sample) == fsm.MaxBatch {
+				m.addBySessions(ctx, p, s, sample)
 				sample = sample[:0]
 			}
+		default:
+			p.addDevice(d.Key, s.findDestination(d))
 		}
 	}
 	if spec.Listed {
@@ -91,10 +90,9 @@ func (m *Moves) newPlan(ctx context.Context, spec fsm.MoveSpec, keys []string, a
 		return nil, planError(err)
 	}
 	if len(sample) > 0 {
-		m.ask(ctx, p, sample)
+		m.addBySessions(ctx, p, s, sample)
 	}
 	delete(p.leftOut, unmatched)
-	p.uncertain = s.uncertain
 	return p, p.refuse(m.tables, s.topo)
 }
 
@@ -143,18 +141,54 @@ func (m *Moves) eachListed(ctx context.Context, keys []string, p *plan, visit fu
 	return nil
 }
 
-// ask counts which of these devices are connected.
-func (m *Moves) ask(ctx context.Context, p *plan, keys []fsm.DeviceKey) {
+func (p *plan) addDevice(key fsm.DeviceKey, to proxy.Place) {
+	p.targets[to] = true
+	if p.devices++; p.spec.Listed {
+		p.keys = append(p.keys, key)
+	}
+}
+
+// addBySessions asks for the sessions of devices, and adds those to the plan that no rule holds.
+func (m *Moves) addBySessions(ctx context.Context, p *plan, s *selector, devices []fsm.Device) {
+	keys := make([]fsm.DeviceKey, len(devices))
+	for i := range devices {
+		keys[i] = devices[i].Key
+	}
 	states, missing := m.fleet.FindDevices(ctx, keys, 0)
 	for i := range states {
-		if len(states[i].Places) > 0 {
+		d, to := &devices[i], s.findDestination(&devices[i])
+		if s.mustStay(d, &states[i], to) {
+			p.leftOut[ruled]++
+			continue
+		}
+		p.addDevice(d.Key, to)
+		if p.asked++; len(states[i].Places) > 0 {
 			p.connected++
 		}
+		if !states[i].RuleKnown && s.dependsOnSession(d) {
+			p.uncertain++
+		}
 	}
-	p.asked += len(keys)
 	if len(missing) > len(p.missing) {
 		p.missing = missing
 	}
+}
+
+// probePlan returns how many nodes of the target answer. It refuses a plan that sends devices where none does.
+func (m *Moves) probePlan(ctx context.Context, p *plan) (int, error) {
+	topo := m.tables.Topology()
+	to := topo.Cluster(p.spec.To)
+	if to == nil {
+		return 0, fsm.NewError(fsm.CodeInvalid, "to", "no such cluster")
+	}
+	answering := m.probeNodes(ctx, to, 0, func() {})
+	for place := range p.targets {
+		if len(answering) == 0 || place.Node != 0 && !slices.Contains(answering, place.Node) {
+			return len(answering), fsm.NewError(fsm.CodeConflict, "to",
+				"%s does not answer on its MQTT port", describePlace(topo, place))
+		}
+	}
+	return len(answering), nil
 }
 
 // refuse says why the move must not start.
@@ -188,7 +222,12 @@ func (m *Moves) PlanMove(ctx context.Context, in client.MoveSpec) (client.MovePl
 	if to == nil {
 		return client.MovePlan{}, fsm.NewError(fsm.CodeInvalid, "to", "no such cluster")
 	}
-	out := client.MovePlan{Devices: p.devices, Connected: p.connected, Room: roomIn(m.tables, to), NodesUp: to.NodesTaking(), NewRing: p.evenRing}
+	out := client.MovePlan{Devices: p.devices, Connected: p.connected, Room: roomIn(m.tables, to), NewRing: p.evenRing}
+	if out.NodesUp, err = m.probePlan(ctx, p); err != nil {
+		out.Refusal = messageOf(err)
+	} else if silent := to.NodesTaking() - out.NodesUp; silent > 0 {
+		out.Warnings = append(out.Warnings, fmt.Sprintf("%d of the nodes of cluster %s did not answer", silent, to.Name))
+	}
 	if p.devices == 0 && !p.evenRing {
 		out.Refusal = "nothing to move"
 	}

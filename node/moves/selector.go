@@ -34,14 +34,13 @@ type selector struct {
 	rules     *route.Forecaster // nil: there are none
 	balance   *balance          // for a rebalance
 	open      map[fsm.MoveID]bool
-	uncertain int // devices that a routing rule may lead elsewhere
 }
 
 // newSelector needs a spec that the tables took. The error is an *fsm.Error, or that of ctx. evenRing is for the plan of a
 // rebalance that will switch the ring.
 func newSelector(ctx context.Context, tables *fsm.Tables, spec *fsm.MoveSpec, evenRing bool) (*selector, error) {
 	topo := tables.Topology()
-	s := &selector{spec: spec, topo: topo, open: map[fsm.MoveID]bool{}}
+	s := &selector{spec: spec, topo: topo, rules: newForecaster(topo), open: map[fsm.MoveID]bool{}}
 	for _, m := range tables.Moves() {
 		s.open[m.ID] = m.State.Open()
 	}
@@ -66,10 +65,6 @@ func newSelector(ctx context.Context, tables *fsm.Tables, spec *fsm.MoveSpec, ev
 			return nil, fsm.NewError(fsm.CodeInvalid, "pattern", "cannot be compiled")
 		}
 	}
-	if rules := topo.Rules.List(); len(rules) > 0 {
-		id, _ := route.ParseIdentity(topo.Settings.Identity) // without one, nothing is certain
-		s.rules = route.NewForecaster(id, rules)
-	}
 	if evenRing {
 		to = to.WithEvenRing()
 	}
@@ -81,14 +76,26 @@ func newSelector(ctx context.Context, tables *fsm.Tables, spec *fsm.MoveSpec, ev
 
 // newReturns returns the selector of a revert.
 func newReturns(tables *fsm.Tables, m *fsm.Move) *selector {
-	return &selector{id: m.ID, spec: &m.Spec, reverting: true, topo: tables.Topology(), filter: fsm.DeviceFilter{Moved: m.ID}}
+	topo := tables.Topology()
+	return &selector{
+		id: m.ID, spec: &m.Spec, reverting: true, topo: topo, rules: newForecaster(topo), filter: fsm.DeviceFilter{Moved: m.ID},
+	}
+}
+
+// newForecaster returns nil if there are no rules.
+func newForecaster(topo *fsm.Topology) *route.Forecaster {
+	if len(topo.Rules.List()) == 0 {
+		return nil
+	}
+	id, _ := route.ParseIdentity(topo.Settings.Identity) // without one, nothing is certain
+	return route.NewForecaster(id, topo.Rules.List())
 }
 
 // judge decides about a device. It need not have come through the filter.
 func (s *selector) judge(d *fsm.Device) verdict {
 	mine := s.id != 0 && d.Moved.By == s.id
 	if s.reverting {
-		if !mine || d.Moved.Stage == fsm.StageListed {
+		if !mine || d.Moved.Stage == fsm.StageListed || d.Moved.Stage.Returning() {
 			return unmatched
 		}
 		return taken
@@ -125,14 +132,16 @@ func (s *selector) ruled(d *fsm.Device) bool {
 		return true
 	}
 	r, certain := s.rules.Rule(d)
-	switch {
-	case !certain:
-		s.uncertain++
-	case r == nil || r.Action != fsm.RuleCluster:
-	default:
-		return r.Cluster != s.spec.To
+	return certain && r != nil && r.Action == fsm.RuleCluster && r.Cluster != s.spec.To
+}
+
+// dependsOnSession reports whether the record alone cannot tell if a rule keeps the device from moving.
+func (s *selector) dependsOnSession(d *fsm.Device) bool {
+	if s.rules == nil {
+		return false
 	}
-	return false
+	r, certain := s.rules.Rule(d)
+	return !certain || r != nil && r.Action == fsm.RuleRefuse
 }
 
 // findHoldingRule returns the rule because of which a rebalance would disconnect a device in vain, or nil. Such a rule

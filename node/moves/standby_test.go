@@ -105,6 +105,7 @@ func TestMoveOutOfAClusterOnStandby(t *testing.T) {
 }
 
 // TestArrivalAtTheStandby: a device that was moved, and is at the standby of its new cluster when the move goes on, is not waited for.
+// It has not arrived either.
 func TestArrivalAtTheStandby(t *testing.T) {
 	play(t, 400, func(w *world) {
 		w.AddCluster("north", 1, tables.Up("n1", "h:5"))
@@ -128,7 +129,8 @@ func TestArrivalAtTheStandby(t *testing.T) {
 		w.mu.Unlock()
 		w.standby("east", "north", false)
 		w.Write(&fsm.ChangeMove{Move: id, Action: fsm.MoveResume})
-		if m := w.until(id, in(fsm.MoveDone)); guests == 0 || m.Progress.Arrived != 40 || m.Progress.Missing != 0 {
+		if m := w.until(id, in(fsm.MoveDone)); guests == 0 || int(m.Progress.Arrived) != 40-guests ||
+			reportProgress(m).Pending != guests || m.Progress.Missing != 0 {
 			t.Errorf("%d guests, %+v", guests, m.Progress)
 		}
 	})

@@ -20,6 +20,9 @@ func (m *Moves) StartMove(ctx context.Context, in client.MoveSpec, by *fsm.Autho
 	if p.devices == 0 && !p.evenRing {
 		return client.Move{}, fsm.Result{}, p.nothing()
 	}
+	if _, err := m.probePlan(ctx, p); err != nil {
+		return client.Move{}, fsm.Result{}, err
+	}
 	start := &fsm.StartMove{Spec: p.spec, Total: uint32(p.devices), Millis: time.Now().UnixMilli(), EvenRing: p.evenRing}
 	var cmd fsm.Command = start
 	if by != nil {
@@ -59,6 +62,10 @@ func (p *plan) nothing() error {
 	}
 	if left == 0 && fsm.LacksSlashes(p.spec.Pattern) {
 		return fsm.NewError(fsm.CodeConflict, "pattern", "nothing to move: no device matches; put a regular expression between slashes")
+	}
+	if left > 0 && left == p.leftOut[ruled] {
+		return fsm.NewError(fsm.CodeConflict, "from",
+			"nothing to move: routing rules lead all %d devices elsewhere; change the rules instead", left)
 	}
 	if left == 0 {
 		return fsm.NewError(fsm.CodeConflict, "from", "nothing to move: no device matches")

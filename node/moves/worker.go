@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy"
 )
 
 const (
@@ -28,86 +29,129 @@ type worker struct {
 	id  fsm.MoveID
 	log *slog.Logger
 
-	reverting bool
+	version   uint64 // of the move that everything below belongs to
 	scan      scan
 	ideal     time.Time // when the next batch would be due if none had been late
 	next      time.Time // when it comes
-	lookAt    time.Time // when the next look at the arrivals is due
+	lastBatch time.Time
+	lookAt    time.Time // when the next look at the devices in flight is due
+	overdueAt time.Time // the same for those that are overdue
 	down      time.Time // since when the target has no node that is up; zero: it has one
 	arrivals  arrivals
+	targets   map[proxy.Place]*target
+	full      *target // the next device waits for room there; may be nil
+	tested    bool    // a device has arrived, or there is no connected one to test the target with
+	inherited int     // failures under an earlier leader, if no device has arrived
 }
 
-// run works until ctx ends. Lead ends it with the move: if the worker went by itself, Lead might not notice, and a revert would find nobody.
+func adviseAfterStop(m *fsm.Move) string {
+	if m.Reverting {
+		return " Resume the revert when this is repaired"
+	}
+	return " Resume the move when this is repaired, or revert it"
+}
+
+// run works until ctx ends. Lead ends it with the move: if the worker went by itself, Lead might not notice, and a
+// revert would find nobody. It counts arrivals in every state of the move.
 func (w *worker) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		all, m := w.tables.Moves(), w.tables.Move(w.id)
-		switch {
-		case m == nil:
+		all, wait := w.tables.Moves(), time.Minute
+		if m := w.tables.Move(w.id); m != nil {
+			if m.Version != w.version {
+				w.loadMove(ctx, m)
+			}
+			w.checkArrivals(ctx, m)
+		}
+		switch m := w.tables.Move(w.id); { // with those that arrived
+		case m == nil, m.Version != w.version:
 		case m.State == fsm.MoveRunning:
-			w.work(ctx, m)
-			continue
+			wait = min(glance, w.takeStep(ctx, m))
 		case m.State == fsm.MoveListing && time.Since(time.UnixMilli(m.Started)) > listTime:
 			w.note(ctx, fsm.MoveCancel, "its list of devices was not completed; start it again")
 		}
-		wait, cancel := context.WithTimeout(ctx, time.Minute)
-		_, _ = w.tables.WaitMoves(wait, all) // whatever changed, the loop looks anew
+		if len(w.arrivals.inFlight) > 0 {
+			wait = min(wait, time.Until(w.lookAt))
+		} else if len(w.arrivals.overdue) > 0 {
+			wait = min(wait, time.Until(w.overdueAt))
+		}
+		bounded, cancel := context.WithTimeout(ctx, max(wait, minPause))
+		_, _ = w.tables.WaitMoves(bounded, all) // whatever changed, the loop looks anew
 		cancel()
 	}
 }
 
-// work moves or returns devices as long as the move runs.
-func (w *worker) work(ctx context.Context, m *fsm.Move) {
-	w.reverting, w.scan, w.down, w.arrivals = m.Reverting, scan{}, time.Time{}, arrivals{causes: map[string]int{}}
+// loadMove starts again from what the tables say, in a new term or after a change of the move.
+func (w *worker) loadMove(ctx context.Context, m *fsm.Move) {
+	now := time.Now()
+	*w = worker{
+		Moves: w.Moves, id: w.id, log: w.log, version: m.Version, lastBatch: now, ideal: time.UnixMilli(m.Last),
+		arrivals: arrivals{causes: map[string]int{}}, targets: map[proxy.Place]*target{},
+	}
+	if w.ideal.After(now) { // by the clock of another gateway
+		w.ideal = now
+	}
+	arrived, failed := countSinceResume(m)
+	if w.tested = arrived > 0; !w.tested {
+		w.inherited = failed
+	}
+	w.recallArrivals(ctx, m)
+	if m.State != fsm.MoveRunning {
+		return
+	}
 	w.log.Info("move runs", "reverting", m.Reverting, "moved", m.Progress.Moved, "of", m.Progress.Total)
-	w.next = time.Now()
-	if w.ideal = time.UnixMilli(m.Last); w.ideal.After(w.next) { // by the clock of another gateway
-		w.ideal = w.next
-	}
-	if !m.Reverting && m.Spec.Close != fsm.CloseNextConnect {
-		w.recall(ctx)
-	}
-	for ctx.Err() == nil {
-		if m = w.tables.Move(w.id); m == nil || m.State != fsm.MoveRunning || m.Reverting != w.reverting {
-			return
-		}
-		pause(ctx, max(minPause, min(glance, w.step(ctx, m))))
+	if w.isStillRefused(ctx, m) {
+		w.stopMove(ctx, "no device has arrived, and those that are missing are still refused."+adviseAfterStop(m))
 	}
 }
 
-// step does what is due, and returns after how long there is more.
-func (w *worker) step(ctx context.Context, m *fsm.Move) time.Duration {
-	if now := time.Now(); !now.Before(w.lookAt) {
-		w.look(ctx, m, now)
-		w.lookAt = now.Add(glance)
-		m = w.tables.Move(w.id) // with those that arrived
-		if m == nil || m.State != fsm.MoveRunning {
-			return 0
-		}
-	}
+// takeStep does what is due, and returns after how long there is more.
+func (w *worker) takeStep(ctx context.Context, m *fsm.Move) time.Duration {
 	now := time.Now()
-	if reason := w.trouble(m, now); reason != "" {
-		w.log.Warn("move stopped", "reason", reason)
-		return w.note(ctx, fsm.MoveStop, reason)
+	if reason := w.findStopReason(m, now); reason != "" {
+		return w.stopMove(ctx, reason)
 	}
 	if !w.down.IsZero() {
 		return glance
 	}
-	most := fsm.MaxBatch
+	most := min(max(1, int(m.Spec.Rate)/batchesPerSecond), fsm.MaxBatch)
 	if !m.Reverting {
 		wait, left := w.waits(ctx, m, now)
 		if wait > 0 {
+			w.tested = false // the target may break meanwhile
+			for _, t := range w.targets {
+				t.limit, t.failing = firstInFlight, time.Time{}
+			}
 			return wait
 		}
-		most = left
+		most = min(most, left)
 	}
 	if wait := w.next.Sub(now); wait > 0 {
 		return wait
 	}
-	return w.batch(ctx, m, most)
+	if w.full != nil && w.full.countRoom() <= 0 {
+		return glance
+	}
+	if w.full = nil; !w.tested && w.closesSessions(m) {
+		return w.sendCanaries(ctx, m, most)
+	}
+	return w.moveBatch(ctx, m, most)
 }
 
-// trouble says why the move must stop, in words for people.
-func (w *worker) trouble(m *fsm.Move, now time.Time) string {
+// stopMove stops the move, unless an operator has just changed it.
+func (w *worker) stopMove(ctx context.Context, reason string) time.Duration {
+	w.log.Warn("move stopped", "reason", reason)
+	return w.note(ctx, fsm.MoveStop, reason)
+}
+
+func (w *worker) stopAfter(ctx context.Context, err error) time.Duration {
+	if ctx.Err() != nil {
+		return retryPause
+	}
+	return w.stopMove(ctx, messageOf(err))
+}
+
+// findStopReason says why the move must stop, in words for people.
+func (w *worker) findStopReason(m *fsm.Move, now time.Time) string {
 	name := m.Spec.To
 	if m.Reverting {
 		name = m.Spec.From // of a list it may be empty, and then each device has its own
@@ -126,13 +170,26 @@ func (w *worker) trouble(m *fsm.Move, now time.Time) string {
 			return fmt.Sprintf("no node of cluster %s is up and takes devices; resume the move when one does, or revert it", name)
 		}
 	}
-	missing, arrived := int(m.Progress.Missing)-int(m.Judged.Missing), int(m.Progress.Arrived)-int(m.Judged.Arrived)
-	switch {
-	case m.Reverting:
-	case w.arrivals.throttled >= minMissing:
-		return fmt.Sprintf("cluster %s refuses devices because more of them connect than its connects_per_second or node_connects_per_second allow; raise the limit or move fewer devices a second, then resume the move", name)
-	case missing >= minMissing && missing*20 > missing+max(arrived, 0):
-		return fmt.Sprintf("%d of %d disconnected devices did not arrive at cluster %s.%s Resume the move when this is repaired, or revert it", missing, missing+max(arrived, 0), name, w.arrivals.reason())
+	if w.arrivals.throttled >= minMissing {
+		return "the target refuses devices because more of them connect than its connects_per_second or " +
+			"node_connects_per_second allow; raise the limit or move fewer devices a second, then resume the move"
+	}
+	if arrived, failed := countSinceResume(m); failed >= minMissing && failed*20 > failed+arrived {
+		where := "their former clusters"
+		if name != "" {
+			where = "cluster " + string(name)
+		}
+		return fmt.Sprintf("%d of %d disconnected devices did not arrive at %s.%s%s",
+			failed, failed+arrived, where, w.arrivals.describeCause(), adviseAfterStop(m))
+	}
+	for _, t := range w.targets {
+		switch topo := w.tables.Topology(); {
+		case t.failures >= minMissing:
+			return fmt.Sprintf("the last %d disconnected devices did not arrive at %s.%s%s",
+				t.failures, describePlace(topo, t.place), w.arrivals.describeCause(), adviseAfterStop(m))
+		case !t.failing.IsZero() && now.Sub(t.failing) >= downTime:
+			return describePlace(topo, t.place) + " does not answer on its MQTT port." + adviseAfterStop(m)
+		}
 	}
 	return ""
 }
@@ -183,7 +240,9 @@ func outside(opens time.Time) string {
 
 // note has the tables know what the move does by itself.
 func (w *worker) note(ctx context.Context, action fsm.MoveAction, reason string) time.Duration {
-	return w.change(ctx, &fsm.ChangeMove{Move: w.id, Action: action, Millis: time.Now().UnixMilli(), Reason: reason})
+	return w.change(ctx, &fsm.ChangeMove{
+		Move: w.id, Action: action, Millis: time.Now().UnixMilli(), Reason: reason, IfVersion: new(w.version),
+	})
 }
 
 // change proposes a change and returns the pause after it, which is not 0.

@@ -114,6 +114,7 @@ func (w *world) tick(now time.Time) {
 	for k, p := range w.at {
 		d, _ := w.Device(k)
 		leaves := d.Cluster != p.Cluster || d.Binding == 0 && d.Moved.Cluster == d.Cluster && d.Moved.Node == p.Node
+		leaves = leaves || d.Moved.Stage.Returning() && d.Binding != p.Node
 		leaves = leaves && !w.Topology().ClusterByID(d.Cluster).OnStandby && p.Cluster != w.guests
 		if d.Enforce != fsm.CloseNextConnect && leaves {
 			delete(w.at, k)

@@ -35,6 +35,8 @@ func isMisplaced(s *session.Session, r *fsm.Device, cluster *fsm.Cluster) bool {
 		return true
 	case cluster == nil:
 		return false
+	case r.Moved.Cluster == r.Cluster && r.Moved.Stage.Returning(): // a rebalance is reverted
+		return r.Binding != s.Place.Node
 	case r.Moved.Cluster == r.Cluster && r.Binding == 0 && r.Pin == 0: // a rebalance takes it off a node
 		return r.Moved.Node == s.Place.Node
 	}

@@ -18,7 +18,10 @@ export async function open(page, { move: id }) {
     replace(state, status(...moveState(m)), h('span', m.reason || (p.remaining_seconds ? `about ${span(p.remaining_seconds)} to go` : '')))
     replace(progress, bar(m))
     replace(numbers, facts([
-      ['Chosen', number(p.total)], ['Moved', number(p.moved)], ['Connected', `${number(p.live)} of them`], ['Arrived', `${number(p.arrived)} of ${number(p.live)}`], ['Not arrived', number(p.missing)],
+      ['Chosen', number(p.total)], ['Moved', number(p.moved)], ['Connected', number(p.live)], ['Arrived', `${number(p.arrived)} of ${number(p.live)}`], ['Not arrived', number(p.missing)],
+      ['Expected', p.pending ? `${number(p.pending)} have yet to connect to their new home` : null],
+      ['Diverted', p.diverted ? `${number(p.diverted)}, by a rule or an operator` : null],
+      ['Stayed', p.stayed ? `${number(p.stayed)}: held by a rule, changed, or their former home is gone` : null],
       ['Skipped', p.skipped ? `${number(p.skipped)}, because somebody changed them meanwhile` : null], ['Returned', p.reverted ? number(p.reverted) : null],
       ['Rate', `${number(m.rate || 100)} a second`], ['Only at', m.window && `${m.window} UTC`], ['Started', time(m.started)], ['Ended', m.ended && time(m.ended)], ['By', m.by],
     ]))
@@ -29,7 +32,7 @@ export async function open(page, { move: id }) {
     replace(actions,
       runs ? button('Pause', () => act('pause', 'Paused'), { role: 'operate' }) : null, halted ? button('Go on', () => act('resume', 'The move goes on'), { role: 'operate', kind: 'primary' }) : null,
       runs || halted ? button('Cancel', () => sure('cancel', 'Cancel', 'Devices that have moved stay where they are.', 'Cancelled'), { role: 'operate' }) : null,
-      p.moved && !m.state.startsWith('revert') ? button('Revert', () => sure('revert', 'Revert', 'All devices of this move return, except those that somebody has changed since.', 'The devices return'), { role: 'operate' }) : null)
+      (p.moved || p.unconfirmed) && !m.state.startsWith('revert') && !(halted && m.reverting) ? button('Revert', () => sure('revert', 'Revert', 'All devices of this move return, except those that somebody has changed since.', 'The devices return'), { role: 'operate' }) : null)
   }
 
   async function act(action, text) {

@@ -29,11 +29,16 @@ export function title(m) {
 }
 
 const states = { waiting: 'busy', running: 'busy', paused: 'warn', stopped: 'bad', cancelled: 'off', done: 'ok', reverting: 'busy', reverted: 'off' }
-export const moveState = m => [m.state === 'done' && m.progress.missing ? 'warn' : states[m.state] || 'off', m.state === 'stopped' ? 'stopped itself' : m.state === 'done' && m.progress.missing ? `done, ${number(m.progress.missing)} not arrived` : m.state]
+
+export function moveState(m) {
+  const p = m.progress, absent = p.missing + (p.pending || 0) + (p.diverted || 0)
+  if (absent && ['done', 'reverted'].includes(m.state)) return ['warn', `${m.state}, ${number(absent)} not arrived`]
+  return [states[m.state] || 'off', m.state === 'stopped' ? 'stopped itself' : m.state]
+}
 
 // bar shows how far a move is, with the number of devices.
 export function bar(m) {
-  const p = m.progress, reverting = m.state === 'reverting' || m.state === 'reverted'
-  const done = reverting ? p.reverted || 0 : p.moved + p.skipped, all = reverting ? p.moved : p.total
+  const p = m.progress, reverting = m.reverting || m.state === 'reverting' || m.state === 'reverted'
+  const done = reverting ? p.reverted || 0 : p.moved + p.skipped, all = reverting ? p.moved + (p.unconfirmed || 0) : p.total
   return h('div', { class: 'bar' }, h('progress', { max: Math.max(1, all), value: done, 'aria-label': 'Progress' }), h('span', `${count(done, 'device')} of ${number(all)}`))
 }

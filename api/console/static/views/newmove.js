@@ -52,7 +52,9 @@ export async function open(page) {
       ['Devices', number(p.devices)], ['Connected', `${number(p.connected)} of them`], ['Begins', p.begins ? [time(p.begins), ', when its window opens'] : null], ['Takes about', p.devices ? span(p.seconds) + (body.waves || body.window ? ' and the waits' : '') : null],
       ['Nodes up', `${number(p.nodes_up)} in ${body.to}`], ['Room', p.room === undefined ? null : count(p.room, 'record')],
       ...Object.entries(p.left_out || {}).map(([why, n]) => ['Stay', `${count(n, 'device')}: ${reasons[why] || words(why)}`]),
-    ]), (p.warnings || []).map(w => h('p', status('warn', w))), partial(p), p.devices || p.new_ring ? h('div', { class: 'actions' }, start) : h('p', status('off', 'There is nothing to move.'), body.pattern && !body.pattern.startsWith('/') ? ' In the pattern, only * stands for other text. A regular expression needs slashes: /^pump-[0-4]/' : null)))
+    ]), (p.warnings || []).map(w => h('p', status('warn', w))), partial(p),
+    p.devices && p.refusal ? h('p', status('bad', `The move cannot start: ${p.refusal}.`)) :
+    p.devices || p.new_ring ? h('div', { class: 'actions' }, start) : h('p', status('off', 'There is nothing to move.'), body.pattern && !body.pattern.startsWith('/') ? ' In the pattern, only * stands for other text. A regular expression needs slashes: /^pump-[0-4]/' : null)))
     plan.scrollIntoView({ block: 'nearest' })
   }
 }
