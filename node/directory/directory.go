@@ -84,6 +84,7 @@ func (d *Directory) Open(o Options) {
 	if o.Reporter != nil {
 		d.publisher.presence = &presence{
 			Options: &d.options, streams: d.publisher.streams, started: time.Now(),
+			quiet:      map[*session.Session]struct{}{},
 			departures: departures{byDevice: map[uint64][]*departure{}},
 		}
 	}

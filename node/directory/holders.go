@@ -1,7 +1,6 @@
 package directory
 
 import (
-	"cmp"
 	"context"
 	"net"
 	"sync"
@@ -23,6 +22,7 @@ type holder struct {
 	stale      int            // of these, entries from before the latest snapshot
 	sharedKeys map[uint64]int // entries with flagSharedKey, by key hash
 	missed     bool           // the partition has worked without this gateway
+	needsReset bool           // kindReset waits for its connection
 	released   bool           // its entries were removed, and it has not connected since
 	loss       loss           // what happened then
 }
@@ -30,6 +30,13 @@ type holder struct {
 func (h *holder) notify(k kind, r record) {
 	if h.out != nil {
 		h.out.send(message{kind: k, record: r})
+	}
+}
+
+func (h *holder) sendReset() {
+	if h.needsReset && h.out != nil {
+		h.notify(kindReset, record{})
+		h.needsReset = false
 	}
 }
 
@@ -90,6 +97,7 @@ func (p *partition) admitHolder(id fsm.GatewayID, epoch uint64, out *outbox) *ho
 	if h.missed {
 		h.notify(kindMissed, record{})
 	}
+	h.sendReset()
 	return h
 }
 
@@ -187,14 +195,8 @@ func (p *partition) releaseHolder(h *holder, reason string) {
 		if !e.has(flagEnded) {
 			h.loss.Devices++
 		}
-		key, clientID, origin := unpackNames(e.names)
-		d := Departure{Device: describeDevice(topo, key, clientID, &e.record), Begun: e.begun, Tenant: e.tenant}
-		d.At, d.Reason, d.Gateway, d.GatewayName = now, reason, cmp.Or(origin, h.id), h.name
-		d.Repeated = true // only the holder knew
-		if origin != "" {
-			row, _ := topo.Gateway(origin)
-			d.GatewayName = row.Name
-		}
+		d := newDeparture(topo, &e.record, h.id, h.name)
+		d.At, d.Reason, d.Repeated = now, reason, true // only the holder knew whether it was repeated
 		orphans = append(orphans, d)
 		return true
 	})

@@ -38,6 +38,17 @@ func (p *partition) markDeclared(id fsm.GatewayID) {
 	}
 }
 
+// requestResets has the gateways repeat their sessions and send a reset event. The lost one may have been the last to
+// know of devices that came from them.
+func (p *partition) requestResets(lost fsm.GatewayID) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for id, h := range p.holders {
+		h.needsReset = h.needsReset || id != lost || id != p.Self
+		h.sendReset()
+	}
+}
+
 // readSettled returns the view and the epochs of its gateways. The view is nil unless the partition is settled.
 func (p *partition) readSettled() (*view, map[fsm.GatewayID]uint64) {
 	p.mu.Lock()
@@ -109,9 +120,21 @@ func (l *lossReporter) reportLoss(ctx context.Context, v *view, lost fsm.Gateway
 			"all_known", e.Devices != nil)
 		l.Reporter.ReportGateway(e)
 		l.reported[lost] = sum.Epoch
+		if e.Devices == nil {
+			l.resetAfterLoss(e)
+		}
 	}
 	l.partition.markDeclared(lost)
 	return true
+}
+
+// resetAfterLoss makes up for devices that no partition knows.
+func (l *lossReporter) resetAfterLoss(e GatewayEvent) {
+	if e.ID != l.Self { // this gateway sent its own reset when it started
+		e.Change, e.Reason, e.Before = GatewayReset, reasonCrash, e.At
+		l.Reporter.ReportGateway(e)
+	}
+	l.partition.requestResets(e.ID)
 }
 
 func (l *lossReporter) newEvent(change GatewayChange, id fsm.GatewayID, at time.Time) GatewayEvent {

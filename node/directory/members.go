@@ -18,6 +18,7 @@ type view struct {
 	hash   uint64          // the sum of the seeds
 	absent []fsm.GatewayID // the rest of the roster
 	quorum bool            // ids are at least half of the gateways that have not stopped in order
+	cutOff bool            // ids are at most half of them, so the others may have a quorum
 }
 
 func hashGateway(id fsm.GatewayID) uint64 { return xxhash.Sum64String(string(id)) }
@@ -116,7 +117,7 @@ func (ms *members) refreshView(ctx context.Context, running *sync.WaitGroup) *vi
 	}
 	ms.known = known
 	v := newView(ids...)
-	v.absent, v.quorum = absent, len(ids) >= lost
+	v.absent, v.quorum, v.cutOff = absent, len(ids) >= lost, len(ids) <= lost
 	return v
 }
 

@@ -170,6 +170,10 @@ func (p *partition) judgeDeparture(e *entry) kind {
 			return kindSuperseded
 		case other.begun < e.begun:
 			verdict = kindOlder
+			if !other.has(flagEnded) && !e.has(flagOutlived) { // the last online event names the wrong place
+				e.flags |= flagOutlived
+				other.from.notify(kindAnnounce, other.record)
+			}
 		}
 	}
 	if verdict == kindGone && len(p.gone[0]) < maxGone {

@@ -22,14 +22,15 @@ type presence struct {
 	streams    *streams
 	started    time.Time
 	departures departures
-	overflows  uint64 // of the Reporter, as last seen
-	cutOff     bool   // the view has no quorum
+	quiet      map[*session.Session]struct{} // live sessions without an online event of their own
+	overflows  uint64                        // of the Reporter, as last seen
+	cutOff     bool                          // of the view, as last seen
 
 	// A repetition sends an online event for every live session, because the receiver may have wrong ones.
 	repeatAt     time.Time      // when it starts or started; zero: there is none
 	repeatCursor uint64         // id of the last session
 	repeated     session.Moment // when a repetition last sent events
-	needsReset   bool           // a reset event follows it
+	resetReason  string         // of the reset event that follows it; empty: none does
 }
 
 func (p *presence) describeSession(s *session.Session, reason string, at int64) Device {
@@ -39,6 +40,7 @@ func (p *presence) describeSession(s *session.Session, reason string, at int64) 
 }
 
 func (p *presence) reportOnline(s *session.Session, at int64) {
+	delete(p.quiet, s)
 	p.Reporter.ReportDevice(true, new(p.describeSession(s, reasonAccepted, at)))
 }
 
@@ -54,8 +56,23 @@ func (p *presence) reportArrival(s *session.Session, r *record, at int64) bool {
 	news := !returned || moved || !r.has(flagTakeover) && len(p.streams.view.ids) > 1
 	if news {
 		p.reportOnline(s, at)
+	} else {
+		p.quiet[s] = struct{}{}
 	}
 	return news
+}
+
+// announceQuiet sends the online events that were left out. After a repair of the directory, no owner can tell whether
+// these devices were at another gateway in between.
+func (p *presence) announceQuiet() {
+	now := time.Now().UnixMilli()
+	for s := range p.quiet {
+		if s.Connected() {
+			p.repeated = p.Sessions.Clock.Next()
+			p.reportOnline(s, now)
+		}
+	}
+	clear(p.quiet)
 }
 
 // listOlder returns the departures of older sessions of the same device.
@@ -72,7 +89,7 @@ func (p *presence) awaitReturn(s *session.Session, r record, reason string, at i
 	}
 	if len(p.departures.byDue) >= maxDepartures {
 		p.streams.sendRecord(kindDrop, &r)
-		p.scheduleReset(time.Now())
+		p.scheduleReset(ReasonDropped)
 		return
 	}
 	r.flags |= flagEnded
@@ -118,10 +135,10 @@ func (p *presence) dropDeparture(d *departure) {
 
 // advance asks about the departures that are due, and goes on with a repetition.
 func (p *presence) advance(now time.Time) {
-	if p.cutOff && p.streams.view.quorum {
+	if p.cutOff && !p.streams.view.cutOff {
 		p.repeatAfterAbsence(now)
 	}
-	p.cutOff = !p.streams.view.quorum
+	p.cutOff = p.streams.view.cutOff
 	backlog := p.readBacklog(now)
 	room := min(backlog.Room, maxPerTick)
 	if !backlog.Failing {
@@ -178,10 +195,15 @@ func (p *presence) applyVerdict(from fsm.GatewayID, m *message) {
 	}
 }
 
-func (p *presence) reportOffline(d *departure) {
-	if d.waited { // the older session lasted longer, and may have had a later online event
+// postponeEnd dates an offline event after the online events of older sessions that lasted longer.
+func (p *presence) postponeEnd(d *departure) {
+	if d.waited {
 		d.event.At = max(d.event.At, time.Now().Add(-p.OfflineAfter).UnixMilli())
 	}
+}
+
+func (p *presence) reportOffline(d *departure) {
+	p.postponeEnd(d)
 	d.number, d.trusted = p.Reporter.ReportDevice(false, &d.event), false
 	d.flags |= flagReported
 	p.streams.sendRecord(kindReported, &d.record)
@@ -197,8 +219,13 @@ func (p *presence) repeatOnline(r *record) {
 	} else if !r.has(flagTakeover) { // the table does not file it under its hash
 		p.scheduleRepetition(now)
 	}
-	for _, d := range p.departures.byDevice[r.device.Client] {
-		d.trusted = false
+	if s == nil && r.has(flagEnded) && len(p.departures.byDevice[r.device.Client]) == 0 { // it was delivered already
+		d := newDeparture(topo, r, p.Self, p.Name)
+		d.At, d.Reason = now.Add(-p.OfflineAfter).UnixMilli(), reasonLost
+		p.adoptDepartures([]Departure{d})
+	}
+	for _, d := range p.departures.byDevice[r.device.Client] { // its offline event must be the latest one instead
+		d.trusted, d.waited, d.number = false, true, 0
 	}
 }
 
@@ -219,13 +246,13 @@ func (p *presence) scheduleRepetition(now time.Time) {
 	p.repeatAt, p.repeatCursor = now.Add(repeatWait), 0
 }
 
-// scheduleReset makes up for departures that were forgotten.
-func (p *presence) scheduleReset(now time.Time) {
-	if !p.needsReset {
-		p.Logger.Warn("too many devices wait for their offline event; a reset event will replace some of these")
+// scheduleReset makes up for departures that nobody knows any more.
+func (p *presence) scheduleReset(reason string) {
+	if p.resetReason == "" {
+		p.Logger.Warn("offline events may be missing; repeating online events, then sending a reset", "reason", reason)
 	}
-	p.needsReset = true
-	p.scheduleRepetition(now)
+	p.resetReason = reason
+	p.scheduleRepetition(time.Now())
 }
 
 // continueRepetition sends up to limit online events, and returns how many it sent.
@@ -243,10 +270,10 @@ func (p *presence) continueRepetition(now time.Time, limit int) (sent int) {
 			sent++
 		}
 	}
-	if p.needsReset {
-		p.reportReset(ReasonDropped, p.repeatAt)
+	if p.resetReason != "" {
+		p.reportReset(p.resetReason, p.repeatAt)
 	}
-	p.repeatAt, p.needsReset = time.Time{}, false
+	p.repeatAt, p.resetReason = time.Time{}, ""
 	return sent
 }
 

@@ -108,7 +108,9 @@ func (p *publisher) run(ctx context.Context) {
 		case <-tick.C:
 			p.handleInputs(false)
 			p.followMembers(ctx, &running)
-			p.streams.sendSnapshots(p.eachRecord)
+			if p.streams.sendSnapshots(p.eachRecord) && p.presence != nil {
+				p.presence.announceQuiet()
+			}
 			p.sendClock()
 			if p.presence != nil {
 				p.presence.advance(time.Now())
@@ -184,6 +186,9 @@ func (p *publisher) beginSession(in input) {
 
 func (p *publisher) endSession(in input) {
 	s := in.session
+	if p.presence != nil {
+		delete(p.presence.quiet, s)
+	}
 	r := p.trackSession(s)
 	if key := (groupKey{s.Key, s.Tenant.RuleHash()}); s.ClientID() == "" {
 		if delete(p.groups[key].sessions, s.ID); len(p.groups[key].sessions) > 0 {
@@ -255,6 +260,8 @@ func (p *publisher) applyNotice(from fsm.GatewayID, m *message) {
 	switch m.kind {
 	case kindMissed:
 		p.presence.repeatAfterAbsence(time.Now())
+	case kindReset:
+		p.presence.scheduleReset(reasonCrash)
 	case kindAnnounce:
 		p.presence.repeatOnline(&m.record)
 	case kindGone, kindSuperseded, kindOlder, kindUnknown:

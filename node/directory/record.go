@@ -18,7 +18,8 @@ type record struct {
 	names  string // see packNames; empty if the holder reports no presence
 }
 
-type flags uint8
+// flags describe a session. Only the low byte is sent.
+type flags uint16
 
 const (
 	flagClean     flags = 1 << iota // the CONNECT asked for a new session
@@ -29,6 +30,7 @@ const (
 	flagReported
 	flagAdopted  // the session was on another gateway, or in an earlier process
 	flagRepeated // its online event may have been repeated after that of a newer session
+	flagOutlived // set by the owner: an older session is still there, and was announced again
 )
 
 func (r *record) has(f flags) bool { return r.flags&f != 0 }

@@ -90,3 +90,15 @@ func describeDevice(topo *fsm.Topology, key fsm.DeviceKey, clientID string, r *r
 	}
 	return d
 }
+
+// newDeparture describes the record of a holder, without time and reason.
+func newDeparture(topo *fsm.Topology, r *record, holder fsm.GatewayID, holderName string) Departure {
+	key, clientID, origin := unpackNames(r.names)
+	d := Departure{Device: describeDevice(topo, key, clientID, r), Begun: r.begun, Tenant: r.tenant}
+	d.Gateway, d.GatewayName = holder, holderName
+	if origin != "" {
+		row, _ := topo.Gateway(origin)
+		d.Gateway, d.GatewayName = origin, row.Name
+	}
+	return d
+}

@@ -20,9 +20,9 @@ import (
 const stateFile = "presence"
 
 type savedState struct {
-	Stopped    bool        `cbor:"1,keyasint,omitempty"` // false while the process runs, and so after a crash
-	NeedsReset bool        `cbor:"2,keyasint,omitempty"`
-	Departures []Departure `cbor:"3,keyasint,omitempty"`
+	Stopped     bool        `cbor:"1,keyasint,omitempty"` // false while the process runs, and so after a crash
+	ResetReason string      `cbor:"2,keyasint,omitempty"`
+	Departures  []Departure `cbor:"3,keyasint,omitempty"`
 }
 
 // farewell says that a gateway stops in order.
@@ -50,8 +50,8 @@ func (p *presence) loadState() (crashed bool) {
 	}
 	if !state.Stopped {
 		p.reportReset(reasonCrash, p.started)
-	} else if state.NeedsReset {
-		p.reportReset(ReasonDropped, p.started)
+	} else if state.ResetReason != "" {
+		p.reportReset(state.ResetReason, p.started)
 	}
 	p.adoptDepartures(state.Departures)
 	p.saveState(savedState{})
@@ -77,10 +77,11 @@ func (p *presence) handOverDepartures(ctx context.Context, others []fsm.GatewayI
 	for d := range p.departures.all {
 		// The Reporter saves its queue, but this gateway may never start again.
 		if d.number == 0 || d.number > backlog.Done && backlog.Failing {
+			p.postponeEnd(d)
 			list = append(list, Departure{Device: d.event, Begun: d.begun, Tenant: d.tenant, Repeated: d.has(flagRepeated)})
 		}
 	}
-	p.saveState(savedState{Stopped: true, NeedsReset: p.needsReset, Departures: list}) // the process may not last
+	p.saveState(savedState{Stopped: true, ResetReason: p.resetReason, Departures: list}) // the process may not last
 	total := len(list)
 	for len(list) > 0 && len(others) > 0 {
 		n := countFitting(list)
@@ -91,7 +92,7 @@ func (p *presence) handOverDepartures(ctx context.Context, others []fsm.GatewayI
 		}
 	}
 	if len(list) < total {
-		p.saveState(savedState{Stopped: true, NeedsReset: p.needsReset, Departures: list})
+		p.saveState(savedState{Stopped: true, ResetReason: p.resetReason, Departures: list})
 	}
 	return len(list) == 0
 }

@@ -55,8 +55,8 @@ func (ss *streams) newClockMessage() message {
 	return message{kind: kindClock, number: uint64(ss.Sessions.Clock.Next())}
 }
 
-// sendSnapshots sends all records to the streams that need them, in one pass.
-func (ss *streams) sendSnapshots(eachRecord func(func(*record))) {
+// sendSnapshots sends all records to the streams that need them, in one pass. It reports whether any did.
+func (ss *streams) sendSnapshots(eachRecord func(func(*record))) bool {
 	stale := map[fsm.GatewayID]*outbox{}
 	for id, s := range ss.to {
 		if s.stale && s.out != nil {
@@ -66,7 +66,7 @@ func (ss *streams) sendSnapshots(eachRecord func(func(*record))) {
 		}
 	}
 	if len(stale) == 0 {
-		return
+		return false
 	}
 	eachRecord(func(r *record) {
 		for _, id := range ss.findTargets(r) {
@@ -78,6 +78,7 @@ func (ss *streams) sendSnapshots(eachRecord func(func(*record))) {
 	for _, out := range stale {
 		out.send(message{kind: kindSynced, number: ss.view.hash})
 	}
+	return true
 }
 
 // keepStream connects to an owner again and again until ctx ends.

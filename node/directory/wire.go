@@ -43,6 +43,7 @@ const (
 	kindSuperseded kind = 37 // answers a query: it has a newer one
 	kindOlder      kind = 38 // answers a query: it still has an older one
 	kindUnknown    kind = 39 // answers a query: the owner has no such entry
+	kindReset      kind = 40 // a crash may have destroyed the offline events of devices that were at the holder
 )
 
 // maxMessage bounds the body of a message, in bytes.

@@ -100,6 +100,7 @@ func (h *host) start() {
 	if h.dir != nil {
 		return
 	}
+	h.logStep("starts")
 	h.sessions = session.NewTable(func(*session.Session, relay.Stats, *session.Ending) {})
 	h.sessions.EndRelay = func(s *session.Session, _ relay.Ending) { h.end(s) }
 	d := New()
@@ -116,6 +117,7 @@ func (h *host) start() {
 
 func (h *host) crash() {
 	if h.dir != nil {
+		h.logStep("crashes")
 		h.stopRun()
 		h.endSessions(func(_ *session.Session, at *host) bool { return at == h })
 		h.locked(func() { h.dir, h.changed, h.queue = nil, time.Now(), nil })
@@ -126,12 +128,20 @@ func (h *host) stop() {
 	if h.dir != nil {
 		h.endSessions(func(_ *session.Session, at *host) bool { return at == h })
 		h.stopRun()
+		h.logStep("stops")
 		h.dir.Leave(context.Background())
 		h.locked(func() { h.dir, h.changed = nil, time.Now() })
 	}
 }
 
-func (h *host) moveToSide(side int) { h.locked(func() { h.side, h.changed = side, time.Now() }) }
+func (h *host) moveToSide(side int) {
+	if side != h.side {
+		h.logStep("moves to side", side)
+		h.locked(func() { h.side, h.changed = side, time.Now() })
+	}
+}
+
+func (h *host) logStep(what ...any) { h.Log(time.Now().UnixMilli(), h.id, what) }
 
 // connect begins a session. The broker node and the gateway each end their own older session of the device.
 func (h *host) connect(key string, node fsm.NodeID) *session.Session {
