@@ -17,6 +17,8 @@ const (
 	// up to maxInFlight.
 	firstInFlight = 10
 	maxInFlight   = 2000
+	// maxCredit is how many arrivals under an earlier leader count for that.
+	maxCredit = 200
 	// probeMemory is how long a successful probe counts.
 	probeMemory = 5 * time.Second
 )
@@ -62,7 +64,7 @@ func (t *target) noteRefusal(moved time.Time) {
 
 func (w *worker) findTarget(p proxy.Place) *target {
 	if w.targets[p] == nil {
-		w.targets[p] = &target{place: p, limit: firstInFlight, failures: w.inherited}
+		w.targets[p] = &target{place: p, limit: firstInFlight + w.credit, peak: w.credit, failures: w.inherited}
 	}
 	return w.targets[p]
 }

@@ -130,3 +130,18 @@ func TestRevertInAMixedFleetStrandsFew(t *testing.T) {
 		}
 	})
 }
+
+// TestSlowStartIsMadeUpFor runs in simulated time: 100 connected devices a second, which take 2 s to arrive.
+func TestSlowStartIsMadeUpFor(t *testing.T) {
+	playTracked(t, 50_000, func(w *world) {
+		w.mu.Lock()
+		w.away = 2 * time.Second
+		w.mu.Unlock()
+		w.Write(&fsm.PutSettings{Closing: &fsm.ClosingChange{PerSecond: new(uint32(1000))}})
+		id := w.start(westToEast(1000))
+		time.Sleep(45 * time.Second)
+		if p := w.Move(id).Progress; p.Moved < 44_800 {
+			t.Errorf("%+v after 45 s", p)
+		}
+	})
+}

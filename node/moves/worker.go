@@ -42,6 +42,7 @@ type worker struct {
 	full      *target // the next device waits for room there; may be nil
 	tested    bool    // a device has arrived, or there is no connected one to test the target with
 	inherited int     // failures under an earlier leader, if no device has arrived
+	credit    int     // arrivals under an earlier leader, if all went to one target
 }
 
 func adviseAfterStop(m *fsm.Move) string {
@@ -82,7 +83,7 @@ func (w *worker) run(ctx context.Context) {
 
 // loadMove starts again from what the tables say, in a new term or after a change of the move.
 func (w *worker) loadMove(ctx context.Context, m *fsm.Move) {
-	now := time.Now()
+	now, changed := time.Now(), w.version != 0
 	*w = worker{
 		Moves: w.Moves, id: w.id, log: w.log, version: m.Version, lastBatch: now, ideal: time.UnixMilli(m.Last),
 		arrivals: arrivals{causes: map[string]int{}}, targets: map[proxy.Place]*target{},
@@ -91,8 +92,13 @@ func (w *worker) loadMove(ctx context.Context, m *fsm.Move) {
 		w.ideal = now
 	}
 	arrived, failed := countSinceResume(m)
+	if changed && arrived > 0 { // an operator may have ended a long wait: test the target again
+		arrived, failed = 0, 0
+	}
 	if w.tested = arrived > 0; !w.tested {
 		w.inherited = failed
+	} else if failed == 0 && !m.Spec.Rebalance && (!m.Reverting || m.Spec.From != "") {
+		w.credit = min(arrived, maxCredit)
 	}
 	w.recallArrivals(ctx, m)
 	if m.State != fsm.MoveRunning {
@@ -117,7 +123,7 @@ func (w *worker) takeStep(ctx context.Context, m *fsm.Move) time.Duration {
 	if !m.Reverting {
 		wait, left := w.waits(ctx, m, now)
 		if wait > 0 {
-			w.tested = false // the target may break meanwhile
+			w.tested, w.credit = false, 0 // the target may break meanwhile
 			for _, t := range w.targets {
 				t.limit, t.failing = firstInFlight, time.Time{}
 			}
