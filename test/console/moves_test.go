@@ -129,8 +129,8 @@ func TestMoveAndBack(t *testing.T) {
 			b.presses(kb.Enter)
 			b.sees("reverted")
 			b.harmless()
-			if m := moved(b); m.Progress.Reverted != m.Progress.Moved || m.Progress.Moved == 0 {
-				t.Errorf("after the revert: %+v", m)
+			if p := moved(b).Progress; p.Reverted != p.Moved+p.Unconfirmed || p.Reverted == 0 {
+				t.Errorf("after the revert: %+v", p)
 			}
 		})
 	}
