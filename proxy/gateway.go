@@ -160,7 +160,7 @@ func New(cfg Config, o Options) (*Gateway, error) {
 	g.views = &views{tables: o.Tables, log: o.Logger, changed: g.viewChanged()}
 	g.steady = health.NewWatcher(o.Tables, g.health, g.brokers.AcceptsDevices, func() { g.evictions.Wake() })
 	g.monitor = newMonitor(g)
-	g.pulses = health.NewClusterProber(o.Tables, g.brokers.AcceptsDevices)
+	g.pulses = health.NewClusterProber(o.Tables, g.probeForStandby)
 	g.evictions = evict.New(evict.Options{
 		Tables: o.Tables, Sessions: g.sessions, Nodes: g.steady, View: g.views.get,
 		Bind: func(s *session.Session) { g.bindings.add(g.newRecord(s.Key, s.Tenant, s.Place)) },

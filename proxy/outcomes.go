@@ -10,6 +10,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/cause"
+	"github.com/turnout-mqtt/turnout/proxy/dial"
 	"github.com/turnout-mqtt/turnout/proxy/health"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
 	"github.com/turnout-mqtt/turnout/proxy/route"
@@ -33,6 +34,12 @@ func newMonitor(g *Gateway) *health.Monitor {
 		}
 		return byNode
 	})
+}
+
+func (g *Gateway) probeForStandby(ctx context.Context, c *fsm.Cluster, n fsm.Node) bool {
+	ctx, cancel := context.WithTimeout(ctx, dial.ProbeTimeout)
+	defer cancel()
+	return g.monitor.ProbeNode(ctx, c, n)
 }
 
 // identifyDevice returns a hash that is the same on all gateways. A device without a name has only its address.

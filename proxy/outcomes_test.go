@@ -27,3 +27,18 @@ func TestOnlyUnorderedEndsAreLost(t *testing.T) {
 		return s.Count(health.Lost, health.Memory) == 1 && s.Count(health.Accepted, health.Memory) == 2
 	})
 }
+
+// TestDroppedProbesStartNoStandby has a broker that refuses strangers by closing the connection.
+func TestDroppedProbesStartNoStandby(t *testing.T) {
+	w, b, _ := oneNode(t, func(*fsm.ClusterSpec) {})
+	w.connect(packet3("a"), accept3)
+	b.setScript(func(*brokerConn) {})
+	west := w.Topology().Cluster("west")
+	if !w.gw.probeForStandby(t.Context(), west, west.Nodes[0]) {
+		t.Error("a node with a session counts as silent")
+	}
+	b.stop()
+	if w.gw.probeForStandby(t.Context(), west, west.Nodes[0]) {
+		t.Error("a stopped node answers")
+	}
+}

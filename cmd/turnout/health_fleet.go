@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/turnout-mqtt/turnout/api/client"
@@ -10,6 +11,9 @@ import (
 // checkFleet prints the verdict on the fleet, and fails unless it is healthy.
 func (a *app) checkFleet(ctx context.Context, cl *client.Client) error {
 	h, err := cl.FleetHealth(ctx)
+	if p, ok := errors.AsType[*client.Problem](err); ok && p.Code == client.CodeNotFound {
+		return errors.New("this gateway runs an older release without a verdict; use turnout status")
+	}
 	if err != nil {
 		return err
 	}

@@ -60,6 +60,9 @@ func (b *Brokers) CheckNode(
 
 // dialTCP connects to whichever address of a node answers first.
 func (b *Brokers) dialTCP(ctx context.Context, _, address string) (net.Conn, error) {
+	if to, literal := Literal(address); literal {
+		return b.dialFromSource(ctx, "tcp", to.String())
+	}
 	first, err := b.Names.resolveBlocking(ctx, address)
 	if err != nil {
 		return nil, err

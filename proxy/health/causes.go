@@ -31,6 +31,7 @@ type nodeCause struct {
 	outcome     string    // result of the attempt
 	made        time.Time // when Cause was made
 	over        bool      // the node has served a device since
+	inARow      int       // failures without a success
 	devices     deviceSet // that failed since the last success
 	maybeDevice bool      // the cause may lie with the device
 	logged      cause.Reason
@@ -52,14 +53,15 @@ func (h *Tracker) RecordCause(
 		h.causes[id] = c
 	}
 	if c.over {
-		c.over, c.devices = false, nil
+		c.over, c.inARow, c.devices = false, 0, nil
 		h.standing++
 		h.updateCounts()
 	}
-	if c.outcome != outcome || len(c.devices) == 0 || now.Sub(c.made) >= causeFresh {
+	if c.outcome != outcome || c.inARow == 0 || now.Sub(c.made) >= causeFresh {
 		c.outcome, c.made, c.Cause = outcome, now, describe()
 	}
 	c.Node, c.At = id, now
+	c.inARow++
 	c.devices.addDevice(device)
 	c.maybeDevice = sent && c.Cause.Reason != cause.NeedsTLS && c.Cause.Reason != cause.WantsCertificate
 	if c.maybeDevice && !c.devices.isFull() || c.logged == c.Cause.Reason && now.Sub(c.loggedAt) < causeRepeat {
@@ -69,10 +71,18 @@ func (h *Tracker) RecordCause(
 	return c.Cause, true
 }
 
-// ServesNobody reports whether a node has failed for the last few devices. If it then closes the connection of one more
+// ServesNobody reports whether a node has failed in the last few attempts. If it then closes the connection of one more
 // instead of answering the CONNECT, that says nothing about the device: the node may have as many connections as it may
 // have.
 func (h *Tracker) ServesNobody(id fsm.NodeID) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	c := h.causes[id]
+	return c != nil && !c.over && c.inARow >= MaxDoubts
+}
+
+// failsSeveralDevices is like ServesNobody, but the retries of one device count once.
+func (h *Tracker) failsSeveralDevices(id fsm.NodeID) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	c := h.causes[id]

@@ -100,3 +100,12 @@ func (m *Monitor) Problem(id fsm.NodeID) string {
 	}
 	return ""
 }
+
+// ProbeNode is a [Probe] that also believes a node's sessions if the node drops clients without credentials.
+func (m *Monitor) ProbeNode(ctx context.Context, c *fsm.Cluster, n fsm.Node) bool {
+	why, unclear := m.nodes.check(ctx, c, n)
+	if !unclear {
+		return why.Reason == ""
+	}
+	return m.nodes.weighProbe(n.ID, why, unclear, m.sessions()[n.ID]) == Answers
+}

@@ -48,7 +48,7 @@ type nodeProber struct {
 	// served has the nodes that accepted a device since the last tick. A collision only costs a probe.
 	served [1024]atomic.Uint32
 
-	mu       sync.Mutex // taken before Tracker.mu
+	mu       sync.Mutex // guards the rest
 	nodes    map[fsm.NodeID]*probedNode
 	inFlight int
 }
@@ -142,7 +142,7 @@ func (p *nodeProber) weighProbe(id fsm.NodeID, why cause.Cause, unclear bool, se
 		return Fails
 	case why.Reason == cause.Resources:
 		return Unclear
-	case p.tracker.ServesNobody(id) && (sessions == 0 || why.Reason == cause.CannotServe):
+	case p.tracker.failsSeveralDevices(id) && (sessions == 0 || why.Reason == cause.CannotServe):
 		return Fails
 	case sessions > 0:
 		return Answers

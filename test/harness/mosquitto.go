@@ -103,7 +103,7 @@ func mosquittoClients(log []byte) []string {
 			continue
 		}
 		end := strings.LastIndex(rest, " (p")
-		if end < 0 || strings.HasPrefix(rest, probePrefix) {
+		if end < 0 || strings.HasPrefix(rest, probePrefix) || strings.HasPrefix(rest, ProbePrefix) {
 			continue
 		}
 		ids = append(ids, rest[:end])

@@ -65,7 +65,7 @@ export async function open(page) {
       figure('Connected', number(counts.sessions), counts.sessions === 1 ? 'device' : 'devices'),
       figure('Recorded', number(recorded), recorded === 1 ? 'device' : 'devices'),
       figure('Accepted', number(lately(l => l === 'accepted')), 'in the last minute'),
-      figure('Refused', number(lately(l => l !== 'accepted' && l !== 'probe')), 'in the last minute'),
+      figure('Refused', number(lately(l => l !== 'accepted' && l !== 'probe')), 'times in the last minute'),
       figure('Accepted within', median === undefined ? '–' : span(median), median === undefined ? '' : 'median'))
   }
 
