@@ -167,6 +167,9 @@ func (a *app) startMove(ctx context.Context, cl *client.Client, verb string, spe
 		if err := a.printPlan(ctx, cl, verb, &spec, &p); err != nil || p.Refusal == "" {
 			return err
 		}
+		if verb == "cluster rebalance" && p.Devices == 0 && !p.NewRing {
+			return nil // scripts use this dry run to check the balance, and an even cluster is no failure
+		}
 		return errors.New("the move would be refused: " + p.Refusal)
 	}
 	res, err := start(ctx, spec, w.options())
