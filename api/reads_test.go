@@ -133,7 +133,7 @@ func TestConsistencyIsDocumented(t *testing.T) {
 			}
 		}
 	}
-	if found != 18 {
+	if found != 19 {
 		t.Errorf("%d operations take a consistency", found)
 	}
 }

@@ -262,7 +262,8 @@ func TestDrainGateway(t *testing.T) {
 	g, ctx := newRig(t), t.Context()
 	c := g.client(t, "")
 	res, err := c.DrainGateway(ctx, "gw-b")
-	if diff := cmp.Diff(client.DrainResult{Gateway: "gw-b", State: "draining"}, ok(t, res, err)); diff != "" {
+	const warning = "no other gateway runs: the quorum is lost, and all devices will be offline"
+	if diff := cmp.Diff(client.DrainResult{Gateway: "gw-b", State: "draining", Warning: warning}, ok(t, res, err)); diff != "" {
 		t.Error(diff)
 	}
 	if status, _, body := g.do(t, call{method: "POST", path: "/v1/gateways/gw-b/drain"}); status != http.StatusAccepted {
