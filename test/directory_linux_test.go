@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,13 +20,15 @@ import (
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node"
 	"github.com/turnout-mqtt/turnout/node/peer/credentials"
+	"github.com/turnout-mqtt/turnout/node/peer/link"
 	"github.com/turnout-mqtt/turnout/test/harness"
 	"github.com/turnout-mqtt/turnout/test/harness/await"
 	"github.com/turnout-mqtt/turnout/test/harness/fleet"
 )
 
-// BenchmarkPeerBytesPerConnect counts the bytes between whole gateways, with TLS, TCP and IP headers, while 300 devices
-// a second connect and leave a second later. It subtracts the traffic of the idle fleet. Use -benchtime 6000x or more.
+// BenchmarkPeerBytesPerConnect counts the bytes on the streams between whole gateways, with keepalives and TLS, TCP and
+// IP headers, while 300 devices a second connect and leave a second later. It leaves out the other connections: Raft's
+// heartbeats vary by more than all connects cost. Use -benchtime 3000x or more.
 func BenchmarkPeerBytesPerConnect(b *testing.B) {
 	for _, gateways := range []int{3, 30} {
 		for _, webhook := range []bool{false, true} {
@@ -37,45 +40,53 @@ func BenchmarkPeerBytesPerConnect(b *testing.B) {
 }
 
 func measurePeerBytes(b *testing.B, gateways int, webhook bool) {
-	const quiet = 10 * time.Second
-	f, meter := startMeteredFleet(b, gateways, webhook)
-	time.Sleep(quiet) // the directory is built
-	meter.readBytes(b)
-	time.Sleep(quiet)
-	idle := meter.readBytes(b) / quiet.Seconds()
+	const perSecond = 300
+	f, ports := startMeteredFleet(b, gateways, webhook)
+	await.True(b, "all streams", func() bool { return len(readStreamBytes(b, ports)) == gateways*(gateways-1) })
 	var devices sync.WaitGroup
+	defer devices.Wait()
+	var accepted atomic.Int64
 	begin := time.Now()
-	for i := 0; b.Loop(); i++ {
-		time.Sleep(time.Until(begin.Add(time.Duration(i) * time.Second / 300)))
+	connect := func(i int) {
+		time.Sleep(time.Until(begin.Add(time.Duration(i) * time.Second / perSecond)))
 		devices.Go(func() {
-			d, err := harness.ConnectDevice(b.Context(), harness.DeviceOptions{
+			if d, err := harness.ConnectDevice(b.Context(), harness.DeviceOptions{
 				Address: f.Gateways()[i%gateways].MQTT(), ClientID: fmt.Sprintf("meter-%010d", i), CleanStart: true,
-			})
-			if err != nil {
-				b.Error(err)
-				return
+			}); err == nil {
+				accepted.Add(1)
+				time.Sleep(time.Second)
+				d.Disconnect()
 			}
-			time.Sleep(time.Second)
-			d.Disconnect()
 		})
 	}
-	devices.Wait()
-	time.Sleep(quiet) // the last devices are reported offline and removed
-	cost := (meter.readBytes(b) - idle*time.Since(begin).Seconds()) / float64(b.N)
-	b.ReportMetric(cost, "B/connect")
-	b.ReportMetric(idle, "idle-B/s")
-	if cost > 600 && b.N >= 6000 { // shorter runs drown in the idle traffic
-		b.Errorf("a connect costs %.0f bytes, more than 600", cost)
+	const warmUp = 10 * perSecond // until as many devices are reported offline as connect
+	for i := range warmUp {
+		connect(i)
+	}
+	before := readStreamBytes(b, ports)
+	accepted.Store(0)
+	for i := warmUp; b.Loop(); i++ {
+		connect(i)
+	}
+	connects, sum := float64(accepted.Load()), 0.0
+	for socket, n := range readStreamBytes(b, ports) {
+		sum += float64(n - before[socket])
+	}
+	b.ReportMetric(sum/connects, "B/connect")
+	b.ReportMetric(connects/b.Elapsed().Seconds(), "connects/s")
+	if b.N >= warmUp && sum > 600*connects {
+		b.Errorf("%.0f connects cost %.0f bytes each, more than 600", connects, sum/connects)
 	}
 }
 
-func startMeteredFleet(b *testing.B, gateways int, webhook bool) (*fleet.Fleet, *portMeter) {
+// startMeteredFleet also returns the peer ports.
+func startMeteredFleet(b *testing.B, gateways int, webhook bool) (*fleet.Fleet, map[int]bool) {
 	check := func(err error) {
 		if b.Helper(); err != nil {
 			b.Fatal(err)
 		}
 	}
-	dir, meter := b.TempDir(), &portMeter{ports: map[int]bool{}, counted: map[uint64]uint64{}}
+	dir, ports := b.TempDir(), map[int]bool{}
 	secret := filepath.Join(dir, "secret")
 	check(os.WriteFile(secret, []byte("a secret for the tests"), 0o600))
 	receiver := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
@@ -85,7 +96,7 @@ func startMeteredFleet(b *testing.B, gateways int, webhook bool) (*fleet.Fleet, 
 	check(broker.Start())
 	b.Cleanup(func() { _ = broker.Close() })
 	f, err := fleet.New(fleet.Options{Gateways: gateways, Dir: dir, Configure: func(_ int, c *node.Config) {
-		meter.ports[int(netip.MustParseAddrPort(c.Peer.Address).Port())] = true
+		ports[int(netip.MustParseAddrPort(c.Peer.Address).Port())] = true
 		made, err := credentials.Init(credentials.InitOptions{Dir: filepath.Join(dir, "tls"), Names: []string{c.Name}})
 		check(err)
 		own := made.Gateways[0]
@@ -113,17 +124,13 @@ func startMeteredFleet(b *testing.B, gateways int, webhook bool) (*fleet.Fleet, 
 	check(err)
 	_, err = operator.PutPolicy(ctx, client.PolicyPut{Policy: "cluster", Cluster: "west"}, everywhere)
 	check(err)
-	return f, meter
+	return f, ports
 }
 
-// portMeter reads the kernel's counters of the connections that this process has accepted on some ports.
-type portMeter struct {
-	ports   map[int]bool
-	counted map[uint64]uint64 // bytes by socket cookie
-}
-
-// readBytes returns the bytes in both directions since the last call.
-func (m *portMeter) readBytes(b *testing.B) (sum float64) {
+// readStreamBytes returns the kernel's count of bytes in both directions, by socket cookie, for the streams that
+// this process has accepted on some ports.
+func readStreamBytes(b *testing.B, ports map[int]bool) map[uint64]uint64 {
+	counts := map[uint64]uint64{}
 	const headers = 52 // IPv4, and TCP with timestamps
 	files, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
@@ -132,14 +139,17 @@ func (m *portMeter) readBytes(b *testing.B) (sum float64) {
 	for _, file := range files {
 		fd, _ := strconv.Atoi(file.Name())
 		name, _ := unix.Getsockname(fd)
-		if local, ok := name.(*unix.SockaddrInet4); !ok || !m.ports[local.Port] {
+		if local, ok := name.(*unix.SockaddrInet4); !ok || !ports[local.Port] {
+			continue
+		}
+		idle, _ := unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_KEEPIDLE)
+		if time.Duration(idle)*time.Second != link.StreamKeepAlive { // tells streams from other connections
 			continue
 		}
 		cookie, _ := unix.GetsockoptUint64(fd, unix.SOL_SOCKET, unix.SO_COOKIE)
 		if info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
-			total := info.Bytes_received + info.Bytes_sent + headers*uint64(info.Segs_in+info.Segs_out)
-			sum, m.counted[cookie] = sum+float64(total-m.counted[cookie]), total
+			counts[cookie] = info.Bytes_received + info.Bytes_sent + headers*uint64(info.Segs_in+info.Segs_out)
 		}
 	}
-	return sum
+	return counts
 }

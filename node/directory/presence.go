@@ -145,7 +145,7 @@ func (p *presence) advance(now time.Time) {
 		room -= p.continueRepetition(now, (room+1)/2)
 	}
 	for room > 0 {
-		switch d := p.departures.takeDue(now, now.Add(queryPause)); {
+		switch d := p.departures.takeDue(now, now.Add(queryPause+p.streams.queryDelay())); {
 		case d == nil:
 			return
 		case d.number == 0:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"sync"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 )
@@ -16,10 +17,11 @@ type streams struct {
 }
 
 type stream struct {
-	cancel context.CancelFunc // ends keepStream
-	out    *outbox            // nil without a connection; nothing is queued then, because a snapshot follows
-	stale  bool               // it needs a snapshot
-	urgent bool               // it needs a flush
+	cancel  context.CancelFunc // ends keepStream
+	out     *outbox            // nil without a connection; nothing is queued then, because a snapshot follows
+	stale   bool               // it needs a snapshot
+	urgent  bool               // it needs a flush
+	flushAt time.Time          // for a query that waits; zero: none does
 }
 
 // findTargets returns the gateways that keep a record; the second may be empty. Presence has to outlive this gateway,
@@ -37,17 +39,25 @@ func (ss *streams) sendRecord(k kind, r *record) {
 	for _, id := range ss.findTargets(r) {
 		if s := ss.to[id]; s != nil && s.out != nil {
 			s.out.add(message{kind: k, record: *r})
-			s.urgent = s.urgent || k == kindPut || k == kindQuery || id == ss.Self
+			s.urgent = s.urgent || k == kindPut || id == ss.Self
+			if k == kindQuery && s.flushAt.IsZero() {
+				s.flushAt = time.Now().Add(ss.queryDelay())
+			}
 		}
 	}
 }
 
+// queryDelay is how long a query waits to share a packet. The more gateways there are, the emptier is each stream.
+func (ss *streams) queryDelay() time.Duration {
+	return min(time.Duration(len(ss.view.ids)/5)*tickPause*2, 2*time.Second)
+}
+
 func (ss *streams) flushUrgent() {
 	for _, s := range ss.to {
-		if s.urgent && s.out != nil {
+		if s.out != nil && (s.urgent || !s.flushAt.IsZero() && time.Until(s.flushAt) <= 0) {
 			s.out.flush()
+			s.urgent, s.flushAt = false, time.Time{}
 		}
-		s.urgent = false
 	}
 }
 

@@ -7,6 +7,7 @@
 //
 // An accepted connection belongs to Raft (a [RaftStream], which [NewRaftTransport] uses) or to the HTTP server for calls. Packages that own the
 // subject of a call register it with [Handle]; others call it with [Client.Call]. The link does not know what any call means.
+// A connection for calls may turn into a stream (stream.go).
 package link
 
 import (

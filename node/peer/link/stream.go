@@ -44,10 +44,24 @@ func (l *Link) OpenStream(ctx context.Context, to Target, name string) (net.Conn
 		conn.Close()
 		return nil, fmt.Errorf("open stream: %w", err)
 	}
+	slowKeepAlive(conn)
 	stream := &dialedStream{conn, l}
 	l.dialed.Store(stream, nil)
 	stream.closeIfDistrusted() // the authorities may have changed since the handshake
 	return stream, nil
+}
+
+// StreamKeepAlive is how long a stream is idle before TCP probes it. It is longer than for other connections, because
+// every pair of gateways may have a stream.
+const StreamKeepAlive = 15 * time.Second
+
+func slowKeepAlive(conn net.Conn) {
+	if c, ok := conn.(*tls.Conn); ok {
+		conn = c.NetConn()
+	}
+	if c, ok := conn.(*net.TCPConn); ok {
+		_ = c.SetKeepAlivePeriod(StreamKeepAlive) // otherwise it only probes more often
+	}
 }
 
 type dialedStream struct {
@@ -96,6 +110,7 @@ func (l *Link) acceptStream(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	conn.SetDeadline(time.Time{})
+	slowKeepAlive(peer.Conn)
 	if _, err := io.WriteString(conn, streamAccepted); err == nil {
 		handler(peer.hello.Source, conn)
 	}
