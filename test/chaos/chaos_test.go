@@ -31,14 +31,14 @@ var (
 	around   = flag.String("image-test", "", "image of everything else; none: make image-test")
 	overlay  = flag.String("overlay", "", "of go build, for gateways that are broken on purpose; with it no -image")
 	output   = flag.String("output", "../../build/chaos", "directory for the reports, and for the recordings of runs that fail")
-	devices  = flag.Int("devices", 40, "devices at the beginning, which stay; one more comes every second and stays for a minute")
+	devices  = flag.Int("devices", 40, "devices at the beginning, which stay; one more comes every second and stays for up to a minute")
 )
 
 // overhead is how long a run may take beside its faults: containers up, load, quiet, judgement, containers down.
 const overhead = 30 * time.Minute
 
-// aftermath is how long the load goes on once everything is mended, at least: every device has to be back within it.
-const aftermath = 8 * time.Second
+// aftermath is how long the load goes on once everything is mended, at least: the receiver's picture has to be true by then.
+var aftermath = history.OfflineAfter + checker.Defaults().Converge + 2*time.Second
 
 func TestChaos(t *testing.T) {
 	kinds, err := schedule.Parse(*faults)
@@ -62,7 +62,9 @@ func TestChaos(t *testing.T) {
 	for i := range *seeds {
 		o := schedule.Options{Seed: first + uint64(i), Duration: *duration, Only: kinds}
 		t.Run(fmt.Sprintf("seed-%d", o.Seed), func(t *testing.T) {
-			report := run(t, o, options(o, turnout, around, host))
+			so := options(o, turnout, around, host)
+			so.Registry = o.Seed%2 == 1
+			report := run(t, o, so)
 			if report == nil {
 				return
 			}
@@ -78,7 +80,7 @@ func TestChaos(t *testing.T) {
 
 // options are those of the stand for a run.
 func options(o schedule.Options, turnout, around, host string) stand.Options {
-	return stand.Options{Turnout: turnout, Around: around, Host: host, Load: stand.Load{
+	return stand.Options{Turnout: turnout, Around: around, Host: host, OfflineAfter: history.OfflineAfter, Load: stand.Load{
 		Seed: o.Seed, Devices: *devices, Arrival: time.Second, Life: time.Minute, Pace: time.Second, Stay: 20 * time.Second, Clients: 4, Epoch: 30 * time.Second,
 	}}
 }
@@ -162,7 +164,7 @@ func run(t *testing.T, o schedule.Options, so stand.Options) *checker.Report {
 			t.Errorf("close stand: %v", err)
 		}
 	}()
-	visits, err := play(t, ctx, s, o, plan)
+	visits, err := play(t, ctx, s, o, plan, so.Registry)
 	if err != nil {
 		t.Errorf("play: %v", err)
 	}
@@ -174,6 +176,7 @@ func run(t *testing.T, o schedule.Options, so stand.Options) *checker.Report {
 	}
 	report = checker.Check(events, checker.Defaults())
 	report.Verdicts = append(report.Verdicts, visited(visits))
+	report.Verdicts = append(report.Verdicts, checker.CheckReports(events, checker.Defaults())...)
 	report.Seed, report.Duration = o.Seed, o.Duration
 	if err := report.Save(filepath.Join(out, "report.json")); err != nil {
 		t.Error(err)
@@ -182,7 +185,7 @@ func run(t *testing.T, o schedule.Options, so stand.Options) *checker.Report {
 }
 
 // play has the load work while the schedule is played, and everything written down that the judgement needs.
-func play(t *testing.T, ctx context.Context, s *stand.Stand, o schedule.Options, plan []schedule.Fault) (visits []stand.Visit, err error) {
+func play(t *testing.T, ctx context.Context, s *stand.Stand, o schedule.Options, plan []schedule.Fault, registry bool) (visits []stand.Visit, err error) {
 	r, err := history.NewRecorder(s.Records, "nemesis")
 	if err != nil {
 		return nil, err
@@ -190,6 +193,9 @@ func play(t *testing.T, ctx context.Context, s *stand.Stand, o schedule.Options,
 	defer func() { err = errors.Join(err, r.Close()) }()
 	n := &nemesis.Nemesis{Stand: s, Record: r, Log: t.Logf, Duration: o.Duration}
 	n.Introduce(s.Gateways, s.Clusters)
+	if registry {
+		r.Add(history.Event{Kind: history.Registry})
+	}
 	if err := s.StartLoad(ctx); err != nil {
 		return nil, err
 	}

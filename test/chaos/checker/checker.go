@@ -6,7 +6,7 @@
 // until all was well again and a little longer. Where it is open what was in effect, as with a write that nobody answered, everything is allowed that
 // could have been.
 //
-// Check is a pure function of the events.
+// CheckReports holds the reports of gateways against the same records. Both it and Check are pure functions of the events.
 package checker
 
 import (
@@ -28,6 +28,9 @@ type Limits struct {
 	Away         time.Duration // how long a device may try, with a healthy gateway and a healthy cluster
 	Writeless    time.Duration // how long no write may be acknowledged while a quorum is there
 	Search       time.Duration // for an order of the operations on one record
+	Fresh        time.Duration // for which a new session may be missing in a report
+	Stale        time.Duration // for which a report may show a session that has ended, and an event may be on its way
+	Converge     time.Duration // after which alarms, node states and, with offline_after, a receiver's picture are true
 	Show         int           // violations of one invariant that are told with their events
 }
 
@@ -36,6 +39,7 @@ func Defaults() Limits {
 	return Limits{
 		GatewayGrace: 3 * time.Second, NodeGrace: 20 * time.Second, Notice: 10 * time.Second, LateEffect: 3 * time.Minute, Attempts: 8, AfterKill: 2, Returning: 2, Away: 30 * time.Second,
 		Writeless: 20 * time.Second, Search: time.Minute, Show: 5,
+		Fresh: time.Second, Stale: 4 * time.Second, Converge: 30 * time.Second,
 	}
 }
 
@@ -48,8 +52,7 @@ func Check(events []history.Event, limits Limits) *Report {
 		(*world).upstream, (*world).downstream, (*world).undisturbed, (*world).attempts, (*world).away, (*world).back, (*world).writeless, (*world).healed,
 	} {
 		v := judge(w)
-		v.Count = len(v.Violations)
-		v.Violations = v.Violations[:min(len(v.Violations), limits.Show)]
+		v.trimViolations(limits.Show)
 		r.Verdicts = append(r.Verdicts, v)
 	}
 	return r

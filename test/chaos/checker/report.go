@@ -64,9 +64,17 @@ func (v *Verdict) add(w *world, at int64, device, format string, args ...any) {
 	v.Violations = append(v.Violations, x)
 }
 
+// trimViolations counts the violations and keeps the first ones.
+func (v *Verdict) trimViolations(keep int) {
+	v.Count = len(v.Violations)
+	v.Violations = v.Violations[:min(v.Count, keep)]
+}
+
 func (w *world) around(at int64, device string) []string {
 	about := func(e history.Event) bool {
-		if e.Kind == history.Operation || e.Kind == history.Final {
+		switch e.Kind {
+		case history.Operation, history.Final, history.BrokerServing, history.BrokerRefusing,
+			history.SessionList, history.NodeList, history.AlarmList:
 			return false
 		}
 		return e.Device == device || e.Device == ""

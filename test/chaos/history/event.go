@@ -29,6 +29,10 @@ const (
 	BrokerSent    Kind = "broker-sent"    // a message to a device, before it is written
 	BrokerAcked   Kind = "broker-acked"   // PUBACK of a device
 	BrokerEnd     Kind = "broker-end"     // the end of a session
+
+	BrokerServing  Kind = "broker-serving"  // twice a second while the node runs
+	BrokerRefusing Kind = "broker-refusing" // the same while it refuses all credentials
+	BrokerCommand  Kind = "broker-command"  // a gateway published the command Name, before PUBACK
 )
 
 // What a device writes.
@@ -52,6 +56,15 @@ const (
 	Table     Kind = "table"     // index and checksum of the tables of one gateway, after healing
 )
 
+// Placed is an answer of the registry.
+const Placed Kind = "placed"
+
+// Targets of faults beside gateways and brokers.
+const (
+	Receiver   = "receiver" // of the webhook
+	AllDevices = "all-devices"
+)
+
 // What the nemesis writes.
 const (
 	RunBegin   Kind = "run-begin"
@@ -64,6 +77,7 @@ const (
 	LeftOut    Kind = "left-out"    // a fault that this machine cannot have
 	Topology   Kind = "topology"    // a cluster or a node is about to be added or removed; Node is empty for a cluster
 	GatewayAt  Kind = "gateway-at"  // which address a gateway has
+	Registry   Kind = "registry"    // the registry places unknown devices in this run
 	Standby    Kind = "standby"     // the devices of Cluster go to its standby, Name, until the fault is over
 )
 
@@ -92,6 +106,7 @@ const (
 	Peers   Effect = "peers"   // gateways: they may not reach each other, or cannot write
 	Restart Effect = "restart" // gateways: their tables are read from disk again
 	Ended   Effect = "ended"   // gateways: their process is gone, which whoever speaks to them learns at once
+	Wiped   Effect = "wiped"   // gateways: their data is deleted
 	Node    Effect = "node"    // broker nodes: gone, down, or draining
 )
 
@@ -121,6 +136,10 @@ type Event struct {
 	Targets []string `json:"targets,omitempty"`
 	Effects []Effect `json:"effects,omitempty"`
 	Quorum  bool     `json:"quorum,omitempty"` // of FaultBegin: a majority of the voters is left that hear each other and can write
+
+	GatewayID string      `json:"gateway_id,omitempty"`
+	Rows      []Row       `json:"rows,omitempty"`
+	Moves     *MoveCounts `json:"moves,omitempty"`
 
 	Operation *linear.Operation `json:"operation,omitempty"`
 	Text      string            `json:"text,omitempty"`

@@ -25,6 +25,8 @@ type broker struct {
 	record        *history.Recorder
 	boot          string // makes sessions of one life of the node different from those of another
 	sessions      atomic.Int64
+	refusing      atomic.Bool
+	byDevice      sync.Map // the newest *brokerSession of each device
 
 	mu     sync.Mutex
 	conns  map[net.Conn]bool
@@ -74,6 +76,7 @@ func (b *broker) serve(ctx context.Context, ln net.Listener) {
 		}
 	})
 	defer stop()
+	b.wg.Go(func() { b.recordState(ctx) })
 	for {
 		conn, err := ln.Accept()
 		if err != nil {
@@ -118,8 +121,12 @@ func (b *broker) handle(conn net.Conn) {
 		b.record.Add(history.Event{Kind: history.BrokerEnd, Text: "CONNECT: " + err.Error()})
 		return
 	}
-	if c.user == "" { // a gateway asks whether this node serves
-		_ = (&stream{conn: conn}).write(connack(c.version, 0))
+	if b.refusing.Load() {
+		refuseCredentials(conn, c.version)
+		return
+	}
+	if c.user == "" {
+		b.serveGateway(conn, r, c.version)
 		return
 	}
 	attempt, _ := strconv.Atoi(strings.TrimPrefix(c.user, userPrefix))
@@ -132,7 +139,9 @@ func (b *broker) handle(conn net.Conn) {
 	b.record.Add(history.Event{
 		Kind: history.BrokerConnect, Device: c.client, Attempt: attempt, Session: s.id, Cluster: b.cluster, Node: b.name, Gateway: gateway,
 	})
+	b.takeOver(s)
 	err = s.run()
+	b.byDevice.CompareAndDelete(s.device, s)
 	b.record.Add(history.Event{Kind: history.BrokerEnd, Device: c.client, Attempt: attempt, Session: s.id, Text: err.Error()})
 }
 

@@ -11,6 +11,7 @@ import (
 	"net"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/test/chaos/history"
@@ -31,6 +32,8 @@ const (
 	retryPause = 250 * time.Millisecond
 	// keepAlive is sent in CONNECT, in seconds. The devices send more often than that.
 	keepAlive = 30
+	// lingerTime is how long the socket of a silent connection stays open.
+	lingerTime = 2 * time.Minute
 )
 
 // device is one device: it connects, sends and takes messages, ends its session now and then, and comes back whenever a session broke.
@@ -42,7 +45,10 @@ type device struct {
 	stay     time.Duration // mean length of a session
 	record   *history.Recorder
 	rand     *rand.Rand
-	served   func() // called at every success
+	served   func()        // called at every success
+	silence  chan struct{} // tells it to abandon its connection
+	giveUp   func()        // ends a device that stays away after that; nil: it reconnects
+	gone     *atomic.Bool  // while it is set, the device has no network
 
 	attempt int
 }
@@ -51,6 +57,10 @@ type device struct {
 func (d *device) run(ctx context.Context) {
 	defer func() { d.note(history.Event{Kind: history.Left, Text: "for good"}) }()
 	for ctx.Err() == nil {
+		if d.gone.Load() {
+			wait(ctx, retryPause)
+			continue
+		}
 		d.attempt++
 		d.note(history.Event{Kind: history.Attempt})
 		conn, err := d.connect(ctx)
@@ -94,6 +104,7 @@ func (r refusal) Error() string { return fmt.Sprintf("CONNACK 0x%02x", byte(r)) 
 type connection struct {
 	reader *bufio.Reader
 	out    stream
+	silent atomic.Bool // abandoned: nothing is written, and the socket stays open
 }
 
 func (d *device) connect(ctx context.Context) (*connection, error) {
@@ -142,6 +153,15 @@ func (d *device) session(ctx context.Context, c *connection) {
 	wg.Go(func() { d.send(ctx, c, over, left) })
 	err := d.receive(c)
 	close(over)
+	if c.silent.Load() {
+		wg.Wait()
+		time.AfterFunc(lingerTime, func() { _ = c.out.conn.Close() })
+		d.note(history.Event{Kind: history.Left, Text: "silent"})
+		if d.giveUp != nil {
+			d.giveUp()
+		}
+		return
+	}
 	_ = c.out.conn.Close()
 	wg.Wait()
 	select {
@@ -165,14 +185,21 @@ func (d *device) send(ctx context.Context, c *connection, over <-chan struct{}, 
 		}
 		select {
 		case <-tick.C:
-			continue
+			if !d.gone.Load() {
+				continue
+			}
 		case <-over:
+			return
+		case <-d.silence:
+			c.silent.Store(true) // receive ends at the next packet
 			return
 		case <-stay.C:
 		case <-ctx.Done():
 		}
 		close(left)
-		_ = c.out.write(disconnect)
+		if !d.gone.Load() {
+			_ = c.out.write(disconnect)
+		}
 		_ = c.out.conn.Close()
 		return
 	}
@@ -184,7 +211,7 @@ func (d *device) receive(c *connection) error {
 			return err
 		}
 		p, err := readPacket(c.reader)
-		if err != nil {
+		if err != nil || c.silent.Load() {
 			return err
 		}
 		switch p.kind() {

@@ -17,6 +17,7 @@ import (
 	"reflect"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -77,6 +78,7 @@ func TestDevicesAtBroker(t *testing.T) {
 	for i := range 4 {
 		d := &device{
 			id: "device-" + string(rune('a'+i)), version: byte(4 + i%2), entrance: address, pace: 2 * time.Millisecond, stay: 20 * time.Millisecond,
+			gone:   new(atomic.Bool),
 			record: r, rand: rand.New(rand.NewPCG(1, uint64(i))), served: func() { sessions <- struct{}{} },
 		}
 		wg.Go(func() { d.run(ctx) })

@@ -13,6 +13,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/test/chaos/history"
@@ -31,6 +32,7 @@ type loadConfig struct {
 	Pace     time.Duration     `json:"pace"`     // from one message of a device to the next
 	Stay     time.Duration     `json:"stay"`     // mean length of a session
 	Clusters []string          `json:"clusters"` // that the operator moves devices to
+	Watched  []string          `json:"watched"`  // clusters whose nodes are listed
 	Values   []string          `json:"values"`   // clusters that the linearizable records name
 	Clients  int               `json:"clients"`  // that read and write those
 	Epoch    time.Duration     `json:"epoch"`    // for which they use the same records
@@ -41,22 +43,29 @@ type load struct {
 	config loadConfig
 	record *history.Recorder
 
-	devicesOver context.CancelFunc
-	devices     sync.WaitGroup
-	clientsOver context.CancelFunc
-	clients     sync.WaitGroup
-	linear      *writers
+	devicesOver  context.CancelFunc
+	devices      sync.WaitGroup
+	clientsOver  context.CancelFunc
+	clients      sync.WaitGroup
+	linear       *writers
+	resume       func() // starts writes and arrivals
+	observers    sync.WaitGroup
+	arrived      int // devices that came after the beginning
+	receiverDown atomic.Bool
+	devicesGone  atomic.Bool
 
 	mu sync.Mutex
 	// Devices that live and were served at least once, by what leads them.
 	known   []string // the operator
 	steered steered
+
+	all []*device // that have started
 }
 
 func loadMain(ctx context.Context, flags *flag.FlagSet, args []string) error {
 	dir := flags.String("record", ".", "directory of recordings")
 	config := flags.String("config", "", "file that says what load there is")
-	control := flags.String("control", ":9000", "where the load is told to end")
+	control := flags.String("control", ":9000", "address for orders, the webhook and the registry")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -71,17 +80,33 @@ func loadMain(ctx context.Context, flags *flag.FlagSet, args []string) error {
 	if l.record, err = history.NewRecorder(*dir, "load"); err != nil {
 		return err
 	}
-	l.start(ctx)
-	mux := http.NewServeMux()
-	mux.HandleFunc("POST /quiesce", l.answer(l.quiesce))
-	mux.HandleFunc("POST /finish", l.answer(l.finish))
-	mux.HandleFunc("GET /ready", l.answer(func(context.Context) error { return nil }))
-	err = serveHTTP(ctx, *control, mux)
-	l.devicesOver()
-	l.clientsOver()
+	err = serveHTTP(ctx, *control, l.newHandler(ctx))
+	l.observers.Wait()
 	l.devices.Wait()
 	l.clients.Wait()
 	return errors.Join(err, l.record.Close())
+}
+
+// newHandler serves the orders of the stand and the requests of gateways. The load ends with ctx.
+func (l *load) newHandler(ctx context.Context) http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("POST /start", l.answer(func(context.Context) error { return l.start(ctx) }))
+	mux.HandleFunc("POST /quiesce", l.answer(l.quiesce))
+	mux.HandleFunc("POST /finish", l.answer(l.finish))
+	mux.HandleFunc("POST /webhook", l.receiveEvents)
+	mux.HandleFunc("POST /registry", l.placeDevice)
+	for pattern, do := range map[string]func(){
+		"GET /ready":           func() {},
+		"POST /resume":         func() { l.resume() },
+		"POST /silence":        l.silenceDevices,
+		"POST /drop-devices":   func() { l.devicesGone.Store(true) },
+		"POST /return-devices": func() { l.devicesGone.Store(false) },
+		"POST /stop-receiver":  func() { l.receiverDown.Store(true) },
+		"POST /start-receiver": func() { l.receiverDown.Store(false) },
+	} {
+		mux.HandleFunc(pattern, func(http.ResponseWriter, *http.Request) { do() })
+	}
+	return mux
 }
 
 // answer makes a handler of a step, which may take as long as the caller says by within.
@@ -100,43 +125,80 @@ func (l *load) answer(step func(context.Context) error) http.HandlerFunc {
 	}
 }
 
-func (l *load) start(ctx context.Context) {
-	var devices, clients context.Context
-	devices, l.devicesOver = context.WithCancel(ctx)
-	clients, l.clientsOver = context.WithCancel(ctx)
-	for i := range l.config.Devices {
-		l.newDevice(devices, i+1)
+func (l *load) start(ctx context.Context) error {
+	ctx, l.devicesOver = context.WithCancel(ctx)
+	if err := l.startSteadyDevices(ctx); err != nil {
+		return err
 	}
-	l.clients.Go(func() { l.arrive(clients, devices) })
-	l.clients.Go(func() { l.operate(clients) })
-	l.clients.Go(func() { l.rule(clients) })
-	l.clients.Go(func() { l.move(clients) })
+	for i := range l.config.Devices {
+		l.newDevice(ctx, i+1)
+	}
+	l.startObservers(ctx)
 	l.linear = newWriters(l)
-	l.clients.Go(func() { l.linear.run(clients) })
+	l.resume = func() { l.startClients(ctx) }
+	l.resume()
+	return nil
+}
+
+// startClients starts writes and arrivals, which quiesce ends.
+func (l *load) startClients(devices context.Context) {
+	var clients context.Context
+	clients, l.clientsOver = context.WithCancel(devices)
+	l.clients.Go(func() { l.arrive(clients, devices) })
+	for _, work := range []func(context.Context){l.operate, l.rule, l.move, l.shuttle, l.linear.run} {
+		l.clients.Go(func() { work(clients) })
+	}
 }
 
 // arrive lets new devices come while clients lasts; they stay for their life, at most while devices lasts.
 func (l *load) arrive(clients, devices context.Context) {
-	tick := time.NewTicker(l.config.Arrival)
-	defer tick.Stop()
-	for i := l.config.Devices; ; i++ {
+	for wait(clients, l.config.Arrival); clients.Err() == nil; wait(clients, l.config.Arrival) {
+		l.arrived++
+		length := l.config.Life
+		if l.arrived%3 != 0 { // so that devices leave during the faults of a short run too
+			length /= 10
+		}
+		life, over := context.WithTimeout(devices, length)
+		context.AfterFunc(life, over)
+		l.newDevice(life, l.config.Devices+l.arrived)
+	}
+}
+
+// silenceDevices has every third connected device abandon its connection.
+func (l *load) silenceDevices() {
+	devices := l.listDevices()
+	for i := len(devices) - 1; i >= 0; i -= 3 {
 		select {
-		case <-tick.C:
-			life, over := context.WithTimeout(devices, l.config.Life)
-			context.AfterFunc(life, over)
-			l.newDevice(life, i+1)
-		case <-clients.Done():
-			return
+		case devices[i].silence <- struct{}{}:
+		default:
 		}
 	}
 }
 
-func (l *load) newDevice(ctx context.Context, n int) {
+func (l *load) listDevices() []*device {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.all
+}
+
+// addDevice returns a device that does not run yet.
+func (l *load) addDevice(id string, n int) *device {
 	d := &device{
-		id: fmt.Sprintf("device-%05d", n), version: byte(4 + n%2), entrance: l.config.Entrance, pace: l.config.Pace, stay: l.config.Stay,
+		served: func() {}, gone: &l.devicesGone, silence: make(chan struct{}),
+		id: id, version: byte(4 + n%2), entrance: l.config.Entrance, pace: l.config.Pace, stay: l.config.Stay,
 		record: l.record, rand: rand.New(rand.NewPCG(l.config.Seed, uint64(n))),
 	}
-	d.served = func() {}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.all = append(l.all, d)
+	return d
+}
+
+func (l *load) newDevice(ctx context.Context, n int) {
+	d := l.addDevice(fmt.Sprintf("device-%05d", n), n)
+	if n > l.config.Devices {
+		ctx, d.giveUp = context.WithCancel(ctx)
+	}
 	leads := l.steered.steeredBy(n)
 	if n%4 < 2 { // each half has both versions of MQTT
 		leads = &l.known
@@ -174,6 +236,7 @@ func (l *load) quiesce(ctx context.Context) error {
 // finish ends the devices and writes down what the gateways have in the end.
 func (l *load) finish(ctx context.Context) error {
 	l.devicesOver()
+	l.observers.Wait()
 	return errors.Join(waitFor(ctx, "the devices to leave", &l.devices), l.linear.finish(ctx), l.inventory(ctx))
 }
 

@@ -51,10 +51,10 @@ func TestLoadThroughGateway(t *testing.T) {
 		nemesis.Add(history.Event{Kind: history.Topology, Cluster: name})
 		nemesis.Add(history.Event{Kind: history.Topology, Cluster: name, Node: name + "-1"})
 	}
-	none := uint32(0)
+	none, sink := uint32(0), startBrokerOf(t, t.TempDir(), "values-1", "values")
 	values := linear.Names("value-", 20)
 	for _, name := range values {
-		_, err := g.API().PutCluster(ctx, name, client.ClusterSpec{Driver: "static", Weight: &none, Addresses: map[string]string{"n": "127.0.0.1:1"}}, client.WriteOptions{})
+		_, err := g.API().PutCluster(ctx, name, client.ClusterSpec{Driver: "static", Weight: &none, Addresses: map[string]string{"n": sink}}, client.WriteOptions{})
 		must(err)
 	}
 
@@ -68,7 +68,7 @@ func TestLoadThroughGateway(t *testing.T) {
 	nemesis.Add(history.Event{Kind: history.FaultBegin, Fault: 1, Name: "none", Quorum: true})
 	nemesis.Add(history.Event{Kind: history.FaultEnd, Fault: 1, Name: "none", Quorum: true})
 	nemesis.Add(history.Event{Kind: history.RunEnd})
-	l.start(ctx)
+	must(l.start(ctx))
 	must(harness.Eventually(ctx, "writes of each sort", func() (bool, string) {
 		events, err := history.Read(dir)
 		if err != nil {

@@ -21,6 +21,7 @@ type writers struct {
 	begin   int64 // of the history
 	history *linear.History
 	work    linear.Load
+	epoch   int
 
 	mu   sync.Mutex
 	keys []string // of every epoch
@@ -41,8 +42,9 @@ func newWriters(l *load) *writers {
 
 // run works until ctx ends.
 func (w *writers) run(ctx context.Context) {
-	for n := 1; ctx.Err() == nil; n++ {
-		w.work.Keys = linear.Names(fmt.Sprintf("record-%d-", n), recordsAtOnce)
+	for ctx.Err() == nil {
+		w.epoch++
+		w.work.Keys = linear.Names(fmt.Sprintf("record-%d-", w.epoch), recordsAtOnce)
 		w.mu.Lock()
 		w.keys = append(w.keys, w.work.Keys...)
 		w.mu.Unlock()

@@ -89,11 +89,7 @@ func (f fault) clusterAdded(ctx context.Context) error {
 // clusterLost kills all nodes of the cluster that has a standby, and starts them once the devices are there. The fault is over when they may return.
 func (f fault) clusterLost(ctx context.Context) error {
 	c := f.Stand.Clusters[0]
-	var names []string
-	for _, n := range c.Nodes {
-		names = append(names, n.Name)
-	}
-	mended := f.breaks(names, true, history.Node)
+	mended := f.breaks(nameNodes(c), true, history.Node)
 	if err := errors.Join(c.KillNodes(ctx), c.WaitStandby(ctx, true)); err != nil {
 		return err
 	}
@@ -103,4 +99,22 @@ func (f fault) clusterLost(ctx context.Context) error {
 	}
 	mended()
 	return nil
+}
+
+// breakCluster breaks all nodes of the cluster that has no standby, and mends them.
+func (f fault) breakCluster(ctx context.Context, breaks, mends func(*stand.Cluster, context.Context) error) error {
+	c := f.Stand.Clusters[1]
+	mended := f.breaks(nameNodes(c), true, history.Node)
+	if err := errors.Join(breaks(c, ctx), hold(ctx, f.Hold), mends(c, ctx)); err != nil {
+		return err
+	}
+	mended()
+	return nil
+}
+
+func nameNodes(c *stand.Cluster) (names []string) {
+	for _, n := range c.Nodes {
+		names = append(names, n.Name)
+	}
+	return names
 }

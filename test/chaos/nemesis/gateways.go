@@ -18,6 +18,7 @@ var (
 	everything = []history.Effect{history.Serving, history.Reach, history.Peers}
 	rebirth    = []history.Effect{history.Serving, history.Reach, history.Peers, history.Restart}
 	killed     = append(slices.Clone(rebirth), history.Ended)
+	wiped      = append(slices.Clone(rebirth), history.Wiped)
 	onlyPeers  = []history.Effect{history.Peers}
 	unready    = []history.Effect{history.Serving, history.Peers}
 )
@@ -141,7 +142,7 @@ func (f fault) wipe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return f.during(ctx, targets, quorum, rebirth, func() error { return f.Stand.Kill(ctx, targets[0]) },
+	return f.during(ctx, targets, quorum, wiped, func() error { return f.Stand.Kill(ctx, targets[0]) },
 		func() error { return errors.Join(f.Stand.Wipe(targets[0]), f.Stand.Start(ctx, targets[0])) })
 }
 
@@ -151,7 +152,7 @@ func (f fault) replaceOne(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return f.during(ctx, targets, quorum, rebirth, func() error { return f.Stand.Retire(ctx, targets[0]) }, func() error { return f.Stand.Start(ctx, targets[0]) })
+	return f.during(ctx, targets, quorum, wiped, func() error { return f.Stand.Retire(ctx, targets[0]) }, func() error { return f.Stand.Start(ctx, targets[0]) })
 }
 
 // rollingRestart stops and starts one gateway after the other, the next one when all is well.
@@ -181,12 +182,54 @@ func (f fault) scaleToSeven(ctx context.Context) error {
 	if err := errors.Join(f.settle(ctx), hold(ctx, f.Hold)); err != nil {
 		return err
 	}
-	mended = f.breaks(extra, true, rebirth...)
+	mended = f.breaks(extra, true, wiped...)
 	if err := f.Stand.RemoveGateways(ctx); err != nil {
 		return err
 	}
 	mended()
 	return f.settle(ctx)
+}
+
+// changeAddress kills a gateway and starts it with its data at another address.
+func (f fault) changeAddress(ctx context.Context) error {
+	targets, quorum, err := f.choose(ctx, one)
+	if err != nil {
+		return err
+	}
+	g := targets[0]
+	f.Record.Add(history.Event{Kind: history.GatewayAt, Name: g.Name, Gateway: f.Stand.OtherAddress(g)})
+	return f.during(ctx, targets, quorum, killed, func() error { return f.Stand.Kill(ctx, g) },
+		func() error { return errors.Join(f.Stand.Readdress(ctx, g), f.Stand.Start(ctx, g)) })
+}
+
+// restartAll stops all gateways at once in an orderly way, and starts them.
+func (f fault) restartAll(ctx context.Context) error {
+	targets := slices.Clone(f.Stand.Gateways)
+	return f.during(ctx, targets, false, rebirth,
+		func() error { return atOnce(targets, func(g *stand.Gateway) error { return f.Stand.Stop(ctx, g) }) },
+		func() error { return f.Stand.Start(ctx, targets...) })
+}
+
+// restoreBackup saves a backup, blocks devices by mistake, and restores the backup while a follower is cut off. The
+// operators pause meanwhile, so the restore may lose none of their writes.
+func (f fault) restoreBackup(ctx context.Context) error {
+	defer f.breaks([]string{"operators"}, false)()
+	if err := f.Stand.QuiesceLoad(ctx, endTimeout); err != nil {
+		return err
+	}
+	led, _, err := f.Stand.Roles(ctx)
+	if err != nil {
+		return err
+	}
+	follower := pick(f, without(f.Stand.Gateways, led))
+	backup, err := f.Stand.SaveBackup(ctx, follower)
+	if err := errors.Join(err, f.Stand.BlockVisitors(ctx)); err != nil {
+		return err
+	}
+	return f.partition(ctx, []*stand.Gateway{follower}, true, func(g *stand.Gateway) error {
+		return errors.Join(f.Stand.Drop(ctx, g, without(f.Stand.Gateways, g), true, true, 1),
+			f.Stand.RestoreBackup(ctx, led, backup), f.Stand.ResumeLoad(ctx))
+	})
 }
 
 func without(all []*stand.Gateway, g *stand.Gateway) []*stand.Gateway {

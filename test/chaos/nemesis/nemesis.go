@@ -28,6 +28,9 @@ type Nemesis struct {
 	Duration time.Duration
 
 	begin time.Time
+	// brokers keeps faults of brokers out of the time between a backup and its restore, which would undo their writes.
+	// It also keeps them out of the time without devices, in which they would prove nothing.
+	brokers sync.Mutex
 }
 
 // fault is one fault that is being played.
@@ -57,6 +60,10 @@ var plays = map[schedule.Kind]func(fault, context.Context) error{
 	schedule.ReplaceOne:     fault.replaceOne,
 	schedule.RollingRestart: fault.rollingRestart,
 	schedule.ScaleToSeven:   fault.scaleToSeven,
+	schedule.LongSplit:      fault.splitHalves,
+	schedule.NewAddress:     fault.changeAddress,
+	schedule.RestartAll:     fault.restartAll,
+	schedule.Restore:        fault.restoreBackup,
 
 	schedule.NodeKilled: func(f fault, ctx context.Context) error {
 		return f.node(ctx, (*stand.Stand).KillNode, (*stand.Stand).StartNode)
@@ -73,6 +80,16 @@ var plays = map[schedule.Kind]func(fault, context.Context) error{
 	schedule.ManagerGone:  fault.managerGone,
 	schedule.ClusterAdded: fault.clusterAdded,
 	schedule.ClusterLost:  fault.clusterLost,
+	schedule.ClusterDown: func(f fault, ctx context.Context) error {
+		return f.breakCluster(ctx, (*stand.Cluster).KillNodes, (*stand.Cluster).StartNodes)
+	},
+	schedule.ClusterRefusing: func(f fault, ctx context.Context) error {
+		return f.breakCluster(ctx, (*stand.Cluster).RefuseDevices, (*stand.Cluster).AcceptDevices)
+	},
+
+	schedule.ReceiverDown:  fault.stopReceiver,
+	schedule.DevicesSilent: fault.silenceDevices,
+	schedule.DevicesGone:   fault.dropDevices,
 }
 
 // Introduce writes down who is there.
@@ -88,7 +105,7 @@ func (n *Nemesis) Introduce(gateways []*stand.Gateway, clusters []*stand.Cluster
 	}
 }
 
-// Play plays the schedule and returns when the last fault is mended. The two lanes go on beside each other; an error of the stand's ends both.
+// Play plays the schedule and returns when the last fault is mended. The lanes go on beside each other; an error of the stand's ends all.
 func (n *Nemesis) Play(ctx context.Context, faults []schedule.Fault) error {
 	n.begin = time.Now()
 	for name, why := range n.Stand.Without() {
@@ -98,7 +115,7 @@ func (n *Nemesis) Play(ctx context.Context, faults []schedule.Fault) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var wg sync.WaitGroup
-	for _, lane := range []schedule.Lane{schedule.Gateways, schedule.Brokers} {
+	for _, lane := range schedule.Lanes() {
 		wg.Go(func() {
 			for _, f := range faults {
 				if f.Lane != lane {
@@ -156,6 +173,10 @@ func (n *Nemesis) play(ctx context.Context, f schedule.Fault) error {
 	}
 	if err := hold(ctx, time.Until(n.begin.Add(f.At))); err != nil {
 		return err
+	}
+	if f.Lane == schedule.Brokers || f.Kind == schedule.Restore || f.Kind == schedule.DevicesGone {
+		n.brokers.Lock()
+		defer n.brokers.Unlock()
 	}
 	began := time.Now()
 	if err := plays[f.Kind](fault{f, n}, ctx); err != nil {

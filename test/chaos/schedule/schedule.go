@@ -1,7 +1,7 @@
 // Package schedule says which faults a chaos run has, when, and for how long. All of it follows from a seed: the same seed and options give the same
 // list, on whatever machine. What a machine cannot do stays in the list, so that the rest does not change; whoever plays it says what was left out.
 //
-// Faults of gateways and faults of broker nodes are played beside each other, those of one lane one after the other. Targets are not in the list but
+// Faults of gateways, of broker nodes and of clients are played beside each other, those of one lane one after the other. Targets are not in the list but
 // random numbers to choose them by, because who leads is only known when the time has come.
 package schedule
 
@@ -37,19 +37,32 @@ const (
 	ReplaceOne     Kind = "replace-one"     // one is drained and removed, and an empty one comes in its place
 	RollingRestart Kind = "rolling-restart" // all are stopped and started in turn
 	ScaleToSeven   Kind = "scale-to-seven"  // two more come, and go again
+	LongSplit      Kind = "long-split"      // two parts, for so long that each gives the other up
+	NewAddress     Kind = "new-address"     // one is killed and returns at another address
+	RestartAll     Kind = "restart-all"     // SIGTERM to all, and start
+	Restore        Kind = "restore"         // a backup undoes a mistake while one gateway is cut off
 )
 
 // Faults of broker clusters.
 const (
-	NodeKilled   Kind = "node-killed"   // SIGKILL of a node, and start
-	NodeStopped  Kind = "node-stopped"  // SIGTERM to a node, and start
-	NodePaused   Kind = "node-paused"   // a node is frozen
-	NodeAdded    Kind = "node-added"    // a cluster gets one more node
-	NodeRemoved  Kind = "node-removed"  // a node leaves its cluster for good
-	NodeDraining Kind = "node-draining" // the operator drains a node, and takes it back
-	ManagerGone  Kind = "manager-gone"  // the management API of a cluster does not answer
-	ClusterAdded Kind = "cluster-added" // one more cluster
-	ClusterLost  Kind = "cluster-lost"  // all nodes of a cluster are killed until its standby serves the devices, and started
+	NodeKilled      Kind = "node-killed"      // SIGKILL of a node, and start
+	NodeStopped     Kind = "node-stopped"     // SIGTERM to a node, and start
+	NodePaused      Kind = "node-paused"      // a node is frozen
+	NodeAdded       Kind = "node-added"       // a cluster gets one more node
+	NodeRemoved     Kind = "node-removed"     // a node leaves its cluster for good
+	NodeDraining    Kind = "node-draining"    // the operator drains a node, and takes it back
+	ManagerGone     Kind = "manager-gone"     // the management API of a cluster does not answer
+	ClusterAdded    Kind = "cluster-added"    // one more cluster
+	ClusterLost     Kind = "cluster-lost"     // all nodes of a cluster are killed until its standby serves the devices, and started
+	ClusterDown     Kind = "cluster-down"     // all nodes of a cluster without a standby are killed, and started
+	ClusterRefusing Kind = "cluster-refusing" // all nodes of a cluster end their sessions and refuse all credentials
+)
+
+// Faults of devices and backends.
+const (
+	ReceiverDown  Kind = "receiver-down"  // the receiver of the webhook does not answer
+	DevicesSilent Kind = "devices-silent" // devices leave their connections open and connect again
+	DevicesGone   Kind = "devices-gone"   // all devices close their connections and stay away
 )
 
 // Lane is what a fault is about.
@@ -59,25 +72,42 @@ type Lane string
 const (
 	Gateways Lane = "gateways"
 	Brokers  Lane = "brokers"
+	Clients  Lane = "clients"
 )
+
+// Lanes returns every lane.
+func Lanes() []Lane { return []Lane{Gateways, Brokers, Clients} }
 
 // lanes are the kinds of each lane.
 var lanes = map[Lane][]Kind{
 	Gateways: {
 		KillOne, KillLeader, KillAll, PauseOne, PauseLeader, Disconnect, SplitHalves, LeaderDeaf, LeaderMute, Lossy, SlowLink, Latency, FullDisk, SlowSync,
-		HungSync, Wipe, RollingRestart, ScaleToSeven, ReplaceOne,
+		HungSync, Wipe, RollingRestart, ScaleToSeven, ReplaceOne, LongSplit, NewAddress, RestartAll, Restore,
 	},
-	Brokers: {NodeKilled, NodeStopped, NodePaused, NodeAdded, NodeRemoved, NodeDraining, ManagerGone, ClusterAdded, ClusterLost},
+	Brokers: {
+		NodeKilled, NodeStopped, NodePaused, NodeAdded, NodeRemoved, NodeDraining, ManagerGone, ClusterAdded, ClusterLost,
+		ClusterDown, ClusterRefusing,
+	},
+	Clients: {ReceiverDown, DevicesSilent, DevicesGone},
 }
 
 // once are kinds that come once in a run.
 var once = map[Kind]bool{ClusterAdded: true}
 
 // early are kinds that take long, with the time before which another kind has their turn, so that short runs stay short.
-var early = map[Kind]time.Duration{ClusterLost: 40 * time.Second}
+var early = map[Kind]time.Duration{
+	ClusterLost: 40 * time.Second, ClusterDown: 40 * time.Second, ClusterRefusing: 40 * time.Second,
+	DevicesGone: 40 * time.Second,
+}
+
+// fixedHolds are for kinds that must outlast a timer of the gateways. An alarm is due after 30 s.
+var fixedHolds = map[Kind]time.Duration{
+	LongSplit: 20 * time.Second, ReceiverDown: 15 * time.Second,
+	ClusterDown: 34 * time.Second, ClusterRefusing: 34 * time.Second, DevicesGone: 34 * time.Second,
+}
 
 // Kinds returns every kind, those of gateways first.
-func Kinds() []Kind { return slices.Concat(lanes[Gateways], lanes[Brokers]) }
+func Kinds() []Kind { return slices.Concat(lanes[Gateways], lanes[Brokers], lanes[Clients]) }
 
 // Fault is one entry of the schedule.
 type Fault struct {
@@ -128,7 +158,7 @@ func hold(r *rand.Rand, at time.Duration) time.Duration {
 // New returns the schedule. In each lane every kind comes once before one comes again.
 func New(o Options) []Fault {
 	var all []Fault
-	for i, lane := range []Lane{Gateways, Brokers} {
+	for i, lane := range Lanes() {
 		all = append(all, plan(lane, o, rand.New(rand.NewPCG(o.Seed, uint64(i))))...)
 	}
 	slices.SortStableFunc(all, func(a, b Fault) int { return int(a.At - b.At) })
@@ -148,10 +178,11 @@ func plan(lane Lane, o Options, r *rand.Rand) []Fault {
 			deck = slices.Clone(kinds)
 			r.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
 		}
-		if at < early[deck[0]] && len(deck) > 1 {
-			deck[0], deck[1] = deck[1], deck[0]
+		if i := slices.IndexFunc(deck, func(k Kind) bool { return at >= early[k] }); i > 0 {
+			deck[0], deck[i] = deck[i], deck[0]
 		}
 		f := Fault{Lane: lane, Kind: deck[0], At: at, Hold: hold(r, at), Pick: r.Uint64()}
+		f.Hold = max(f.Hold, fixedHolds[f.Kind])
 		deck = deck[1:]
 		if once[f.Kind] {
 			kinds = slices.DeleteFunc(kinds, func(k Kind) bool { return k == f.Kind })

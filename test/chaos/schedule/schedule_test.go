@@ -22,7 +22,7 @@ func TestSameSeedSameSchedule(t *testing.T) {
 
 // A longer run begins as a shorter one of the same seed, so that what a long run found can be looked for in a short one.
 func TestLongerRunBeginsAlike(t *testing.T) {
-	for _, lane := range []Lane{Gateways, Brokers} {
+	for _, lane := range Lanes() {
 		of := func(d time.Duration) (out []Fault) {
 			for _, f := range New(Options{Seed: 3, Duration: d}) {
 				if f.Number = 0; f.Lane == lane {
@@ -63,7 +63,7 @@ func TestEveryKindComesBeforeOneComesAgain(t *testing.T) {
 		if f.Kind == ClusterAdded {
 			added++
 		}
-		if f.Number != i+1 || i > 0 && f.At < faults[i-1].At || f.At >= 2*time.Hour || f.Hold < leastMoment || f.Hold > mostLong || f.Hold > mostHold && f.At < lateOn {
+		if f.Number != i+1 || i > 0 && f.At < faults[i-1].At || f.At >= 2*time.Hour || f.Hold < leastMoment || f.Hold > mostLong || f.Hold > max(mostHold, fixedHolds[f.Kind]) && f.At < lateOn {
 			t.Errorf("bad entry %s", f)
 		}
 	}

@@ -21,6 +21,8 @@ const (
 	clusterHosts = 256
 	// standbySeconds is how long no node must have answered before the standby is used, and how long one must have answered again. It is the least.
 	standbySeconds = 10
+	// mirrorSuffix ends the name of the static cluster that lists the same nodes.
+	mirrorSuffix = "-static"
 )
 
 // Cluster is a broker cluster.
@@ -112,13 +114,25 @@ func (c *Cluster) announce(ctx context.Context) error {
 	poll, remove, weight := uint32(1), uint32(3), uint32(100)
 	spec := client.ClusterSpec{
 		Driver: "emqx", ManagementURLs: []string{fmt.Sprintf("http://%s:%d", c.manager.address, managerPort)}, Credential: "env:" + credentialName,
-		PollSeconds: &poll, RemoveAfter: &remove, Weight: &weight,
+		PollSeconds: &poll, RemoveAfter: &remove, Weight: &weight, Channel: &client.ChannelSpec{Kind: "mqtt"},
 	}
 	if c.Standby != "" {
 		spec.Standby, spec.StandbyAfterSeconds, spec.StandbyReturnSeconds = c.Standby, standbySeconds, standbySeconds
 	}
 	return c.stand.retry(ctx, "add cluster "+c.Name, func(api *client.Client) error {
 		_, err := api.PutCluster(ctx, c.Name, spec, client.WriteOptions{})
+		return err
+	})
+}
+
+// announceMirror lists the nodes again as a static cluster without devices, whose state only probes can tell.
+func (c *Cluster) announceMirror(ctx context.Context) error {
+	spec := client.ClusterSpec{Driver: "static", Addresses: map[string]string{}, Weight: new(uint32)}
+	for _, n := range c.Nodes {
+		spec.Addresses[n.Name] = fmt.Sprintf("%s:%d", n.Address, mqttPort)
+	}
+	return c.stand.retry(ctx, "add the mirror of "+c.Name, func(api *client.Client) error {
+		_, err := api.PutCluster(ctx, c.Name+mirrorSuffix, spec, client.WriteOptions{})
 		return err
 	})
 }
@@ -191,6 +205,16 @@ func (c *Cluster) KillNodes(ctx context.Context) error {
 // StartNodes starts all nodes.
 func (c *Cluster) StartNodes(ctx context.Context) error {
 	return each(c.Nodes, func(n *Node) error { return n.container.start(ctx) })
+}
+
+// RefuseDevices has all nodes end their sessions and refuse all credentials.
+func (c *Cluster) RefuseDevices(ctx context.Context) error { return c.signalNodes(ctx, "USR1") }
+
+// AcceptDevices takes RefuseDevices back.
+func (c *Cluster) AcceptDevices(ctx context.Context) error { return c.signalNodes(ctx, "USR2") }
+
+func (c *Cluster) signalNodes(ctx context.Context, signal string) error {
+	return each(c.Nodes, func(n *Node) error { return n.container.do(ctx, "kill", "--signal", signal) })
 }
 
 // WaitStandby waits until a gateway says that the devices of the cluster go to its standby, or not any more.

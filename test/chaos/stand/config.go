@@ -4,11 +4,13 @@ package stand
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 )
 
 // Ports inside the network.
@@ -31,10 +33,11 @@ const (
 	credentialName = "BROKER_CREDENTIAL"
 )
 
-// peersDir and tokensFile are where the gateways find what makeSecrets made.
+// Where the gateways find what makeSecrets made.
 const (
 	peersDir   = "/config/peers"
 	tokensFile = "/config/tokens.yaml"
+	secretFile = "/config/secret" // signs requests to the webhook and the registry
 )
 
 // makeSecrets has the product make what operators run it with: an authority for the gateways, a certificate for each, a gossip key, and a token.
@@ -59,8 +62,12 @@ func (s *Stand) makeSecrets(ctx context.Context) error {
 	}
 	token, hash, _ := strings.Cut(made, "\n")
 	s.token = token
-	file := filepath.Join(s.dir, "config", filepath.Base(tokensFile))
-	return errors.Join(os.WriteFile(file, []byte(hash+"\n"), 0o600), os.Chown(file, userID, userID))
+	return errors.Join(s.writeSecret(tokensFile, hash), s.writeSecret(secretFile, rand.Text()))
+}
+
+func (s *Stand) writeSecret(name, line string) error {
+	file := filepath.Join(s.dir, "config", filepath.Base(name))
+	return errors.Join(os.WriteFile(file, []byte(line+"\n"), 0o600), os.Chown(file, userID, userID))
 }
 
 func gatewayName(n int) string { return fmt.Sprintf("gw-%d", n) }
@@ -84,6 +91,13 @@ peer:
 upstream: {allow: ["10.0.0.0/8"]}
 bootstrap: {unknown: {policy: weighted}}
 `, name, mqttPort, apiPort, peerPort, address, gossipPort, strings.Join(join, ", "), voters, tokensFile, peersDir)
+}
+
+// backendConfig is the part of the configuration for the webhook and the registry, which the load serves at url.
+func backendConfig(url string, offlineAfter time.Duration) string {
+	return fmt.Sprintf(`webhook: {url: "%s/webhook", secret_file: %s, offline_after: %s}
+registry: {secret_file: %[2]s}
+`, url, secretFile, offlineAfter)
 }
 
 // haproxyConfig balances devices and operators over the gateways. Whether a gateway gets any is what its /readyz says.

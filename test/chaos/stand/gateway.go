@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -40,18 +39,9 @@ type Gateway struct {
 
 // newGateway writes the configuration of gateway n, counted from 1, and makes its volume and its container.
 func (s *Stand) newGateway(n int) (*Gateway, error) {
-	g := &Gateway{Name: gatewayName(n), Address: s.address(10 + n)}
-	g.URL = fmt.Sprintf("http://%s:%d", g.Address, apiPort)
-	var err error
-	if g.Client, err = client.New(client.Options{URL: g.URL, Token: s.token, Timeout: apiTimeout}); err != nil {
-		return nil, err
-	}
-	var join []string
-	for i := range voters {
-		join = append(join, fmt.Sprintf("%q", fmt.Sprintf("%s:%d", s.address(11+i), gossipPort)))
-	}
-	file := filepath.Join(s.dir, "config", g.Name+".yaml")
-	if err := os.WriteFile(file, []byte(gatewayConfig(g.Name, g.Address, join)), 0o644); err != nil {
+	g := &Gateway{Name: gatewayName(n)}
+	err := errors.Join(s.setAddress(g, s.address(10+n)), s.writeConfig(g))
+	if err != nil {
 		return nil, err
 	}
 	kind := volumes[n-1]

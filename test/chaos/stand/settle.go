@@ -39,7 +39,10 @@ func (s *Stand) retry(ctx context.Context, what string, f func(*client.Client) e
 	n := 0
 	return until(ctx, what, settleTimeout, func() error {
 		n++
-		return f(s.first[n%len(s.first)].Client)
+		s.addressMu.Lock()
+		c := s.first[n%len(s.first)].Client
+		s.addressMu.Unlock()
+		return f(c)
 	})
 }
 

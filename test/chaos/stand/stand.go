@@ -12,15 +12,11 @@ package stand
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -34,6 +30,9 @@ type Options struct {
 	Host    string // static binary of test/chaos/host, for what runs on this machine; required
 	Load    Load
 	Log     func(format string, args ...any)
+
+	OfflineAfter time.Duration // of the webhook; required
+	Registry     bool          // the registry of the load places unknown devices, not the weights
 }
 
 // Load is what the load does.
@@ -48,7 +47,7 @@ type Load struct {
 	Epoch   time.Duration // for which those use the same records
 }
 
-// Stand is the whole. Its methods may be called from two goroutines at once as long as one has the gateways and the other the broker clusters.
+// Stand is the whole. Its methods may be called from three goroutines at once: one each for gateways, broker clusters and load.
 type Stand struct {
 	Gateways []*Gateway // that are to serve
 	Clusters []*Cluster
@@ -66,6 +65,8 @@ type Stand struct {
 	first   []*Gateway       // the first five, for whoever does not have the gateways
 	spare   map[int]*Gateway // beyond those, by number
 	missing map[need]string
+
+	addressMu sync.Mutex // guards the Client of a gateway for goroutines that do not have the gateways
 }
 
 // values is how many clusters the linearizable records may name.
@@ -187,6 +188,9 @@ func (s *Stand) proxyUp(ctx context.Context) error {
 	for n := len(all) + 1; n <= mostGateways; n++ { // those to come, which are down until then
 		all = append(all, &Gateway{Name: gatewayName(n), Address: s.address(10 + n)})
 	}
+	for _, g := range s.Gateways {
+		all = append(all, &Gateway{Name: g.Name + "-moved", Address: s.OtherAddress(g)})
+	}
 	if err := os.WriteFile(filepath.Join(s.dir, "config", "haproxy.cfg"), []byte(haproxyConfig(all)), 0o644); err != nil {
 		return err
 	}
@@ -200,13 +204,20 @@ func (s *Stand) proxyUp(ctx context.Context) error {
 // announce tells the gateways of the clusters, and waits until they know the nodes.
 func (s *Stand) announce(ctx context.Context) error {
 	for _, c := range slices.Backward(s.Clusters) { // a standby has to be there first
-		if err := c.announce(ctx); err != nil {
+		if err := errors.Join(c.announce(ctx), c.announceMirror(ctx)); err != nil {
 			return err
 		}
 	}
-	none := uint32(0)
+	sink := &container{ // answers the probes of clusters that only records name
+		name: "values", address: s.address(23), network: s.network, image: s.options.Around,
+		command: []string{"/turnout-bench", "broker", "--listen", fmt.Sprintf(":%d", mqttPort)},
+	}
+	if err := errors.Join(sink.run(ctx), s.announceRegistry(ctx)); err != nil {
+		return err
+	}
+	none, address := uint32(0), fmt.Sprintf("%s:%d", sink.address, mqttPort)
 	for i := range values {
-		spec := client.ClusterSpec{Driver: "static", Addresses: map[string]string{"n": "127.0.0.1:1"}, Weight: &none}
+		spec := client.ClusterSpec{Driver: "static", Addresses: map[string]string{"n": address}, Weight: &none}
 		if _, err := s.Gateways[0].Client.PutCluster(ctx, valueName(i), spec, client.WriteOptions{}); err != nil {
 			return err
 		}
@@ -226,74 +237,6 @@ func (s *Stand) announce(ctx context.Context) error {
 }
 
 func valueName(i int) string { return fmt.Sprintf("value-%d", i+1) }
-
-// StartLoad lets the load begin.
-func (s *Stand) StartLoad(ctx context.Context) error {
-	o := s.options.Load
-	gateways := map[string]string{}
-	for _, g := range s.Gateways {
-		gateways[g.Name] = g.URL
-	}
-	var clusters, names []string
-	for _, c := range s.Clusters {
-		clusters = append(clusters, c.Name)
-	}
-	for i := range values {
-		names = append(names, valueName(i))
-	}
-	text, err := json.Marshal(map[string]any{
-		"seed": o.Seed, "entrance": fmt.Sprintf("%s:%d", s.proxy.address, mqttPort), "admin": fmt.Sprintf("http://%s:%d", s.proxy.address, apiPort),
-		"gateways": gateways, "token": s.token, "devices": o.Devices, "arrival": o.Arrival, "life": o.Life, "pace": o.Pace, "stay": o.Stay, "clusters": clusters,
-		"values": names, "clients": o.Clients, "epoch": o.Epoch,
-	})
-	if err != nil {
-		return err
-	}
-	if err := os.WriteFile(filepath.Join(s.dir, "config", "load.json"), text, 0o644); err != nil {
-		return err
-	}
-	s.load = &container{
-		name: "load", address: s.address(9), network: s.network, image: s.options.Around,
-		mounts:  []string{filepath.Join(s.dir, "config") + ":/config:ro", s.Records + ":/record"},
-		command: []string{"/host", "load", "-record", "/record", "-config", "/config/load.json", "-control", fmt.Sprintf(":%d", controlPort)},
-	}
-	if err := s.load.run(ctx); err != nil {
-		return err
-	}
-	return until(ctx, "the load", time.Minute, func() error { return s.tellLoad(ctx, http.MethodGet, "ready", 10*time.Second) })
-}
-
-// QuiesceLoad ends writes and arrivals. What has not come to its end within that time is told by the error.
-func (s *Stand) QuiesceLoad(ctx context.Context, within time.Duration) error {
-	return s.tellLoad(ctx, http.MethodPost, "quiesce", within)
-}
-
-// FinishLoad ends the devices and has everything written down. Records are read through a leader: without one it ends by the bound.
-func (s *Stand) FinishLoad(ctx context.Context, within time.Duration) error {
-	return errors.Join(s.tellLoad(ctx, http.MethodPost, "finish", within), s.load.stop(ctx))
-}
-
-// overdue is how much longer than it may take the answer of the load is waited for.
-const overdue = 30 * time.Second
-
-func (s *Stand) tellLoad(ctx context.Context, method, step string, within time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, within+overdue)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, method, fmt.Sprintf("http://%s:%d/%s?within=%s", s.load.address, controlPort, step, within), nil)
-	if err != nil {
-		return err
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		why, _ := io.ReadAll(io.LimitReader(resp.Body, 4096)) // what has come of it will do
-		return fmt.Errorf("load: %s within %s: %s", step, within, strings.TrimSpace(string(why)))
-	}
-	return nil
-}
 
 // Logs returns what every container printed, by name, newest lines only.
 func (s *Stand) Logs(ctx context.Context) map[string]string {

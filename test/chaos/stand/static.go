@@ -55,7 +55,7 @@ func (s *Stand) newStatics() ([]*static, error) {
 	}
 	var hosts []string
 	for n := 1; n <= mostGateways; n++ {
-		hosts = append(hosts, s.address(10+n))
+		hosts = append(hosts, s.address(10+n), s.address(secondHosts+n))
 	}
 	node := func(name string, host int, command ...string) *container {
 		return &container{
@@ -91,6 +91,14 @@ func (c *static) up(ctx context.Context) error {
 	return each(c.nodes, func(n *container) error { return n.run(ctx) })
 }
 
+func (c *static) listKeys() []string {
+	keys := make([]string, visitors)
+	for i := range keys {
+		keys[i] = fmt.Sprintf("%s-%06d", c.name, i) // as turnout-bench numbers its clients
+	}
+	return keys
+}
+
 // announceStatic writes the cluster and its devices into the tables.
 func (s *Stand) announceStatic(ctx context.Context, c *static) error {
 	spec := client.ClusterSpec{Driver: "static", Addresses: map[string]string{}, Weight: new(uint32)}
@@ -103,11 +111,7 @@ func (s *Stand) announceStatic(ctx context.Context, c *static) error {
 	}); err != nil {
 		return err
 	}
-	keys := make([]string, visitors)
-	for i := range keys {
-		keys[i] = fmt.Sprintf("%s-%06d", c.name, i) // as turnout-bench numbers its clients
-	}
-	return each(keys, func(key string) error {
+	return each(c.listKeys(), func(key string) error {
 		return s.retry(ctx, "assign "+key, func(api *client.Client) error {
 			_, err := api.PutDevice(ctx, key, client.DevicePut{Cluster: c.name}, client.WriteOptions{})
 			return err
