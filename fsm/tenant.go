@@ -23,8 +23,9 @@ const (
 	tenantRule     = 10 // hash of the name of the rule that matched, 0 for none
 	tenantBytes    = 14
 
-	tenantKnown = 0b01
-	tenantIPv4  = 0b10
+	tenantKnown   = 0b001
+	tenantIPv4    = 0b010
+	tenantKeyRule = 0b100 // the rule asked only for the device key, so it told no tenants apart
 )
 
 // TenantFacts are the values behind a Tenant.
@@ -35,6 +36,7 @@ type TenantFacts struct {
 	HasUsername                    bool // a rule tells an empty user name from none
 	Source                         netip.Addr
 	Rule                           RuleName // the first rule that matches; empty: none
+	KeyRule                        bool     // see [RuleMatch.AsksOnlyForKey]
 }
 
 // Tenant returns the fingerprint. secret is that of the settings, so that devices cannot choose names that collide.
@@ -47,7 +49,10 @@ func (f *TenantFacts) Tenant(secret []byte) (t Tenant) {
 	// Each of these writes four bytes, and the next part overwrites the last one.
 	binary.BigEndian.PutUint32(t[tenantEndpoint:], hashTexts(seed+uint64(f.Protocol), f.Listener, f.ServerName))
 	binary.BigEndian.PutUint32(t[tenantNames:], hashTexts(namesSeed, f.ClientID, f.Username, f.CommonName))
-	t[0] = t[0]&^tenantIPv4 | tenantKnown
+	t[0] = t[0]&^(tenantIPv4|tenantKeyRule) | tenantKnown
+	if f.KeyRule {
+		t[0] |= tenantKeyRule
+	}
 	if address := f.Source.As16(); f.Source.Is4() {
 		t[0] |= tenantIPv4
 		copy(t[tenantSource:], address[12:])
@@ -86,9 +91,12 @@ func (t Tenant) SameEndpoint(other Tenant) bool { return t.Known() && t.endpoint
 // RuleHash identifies the rule that matched the connection. It is 0 if none did.
 func (t Tenant) RuleHash() uint32 { return binary.BigEndian.Uint32(t[tenantRule:]) }
 
-func (t Tenant) endpoint() [3]byte { return [3]byte{t[0] &^ tenantIPv4, t[1], t[2]} }
+func (t Tenant) endpoint() [3]byte { return [3]byte{t[0] &^ (tenantIPv4 | tenantKeyRule), t[1], t[2]} }
 func (t Tenant) names() [3]byte    { return [3]byte(t[tenantNames:]) }
 func (t Tenant) source() [4]byte   { return [4]byte(t[tenantSource:]) }
+
+// hadTenantRule reports whether a rule matched that may have told tenants apart.
+func (t Tenant) hadTenantRule() bool { return t.RuleHash() != 0 && t[0]&tenantKeyRule == 0 }
 
 // Updates reports whether t should replace the fingerprint in its device's record: that one is unknown, or another rule
 // matches the same connection by now. A new address or user name alone is not worth a write.
@@ -119,7 +127,7 @@ func (t *Topology) Separates(a, b Tenant) bool {
 		return false
 	}
 	ruleA, ruleB := t.RuleOf(a), t.RuleOf(b)
-	if ruleA == nil && a.RuleHash() != 0 || ruleB == nil && b.RuleHash() != 0 {
+	if ruleA == nil && a.hadTenantRule() || ruleB == nil && b.hadTenantRule() {
 		for i := range t.Rules.List() { // any rule may be the missing one under a new name
 			if t.differ(&t.Rules.Items[i], a, b) {
 				return true
@@ -168,6 +176,11 @@ func (t Tenant) IPv4() netip.Addr {
 		return netip.Addr{}
 	}
 	return netip.AddrFrom4(t.source())
+}
+
+// AsksOnlyForKey reports whether a rule treats all connections with one device key alike under an identity template.
+func (m *RuleMatch) AsksOnlyForKey(identity string) bool {
+	return !m.asksForEndpoint() && !m.asksForNames(identity) && m.Source == ""
 }
 
 func (m *RuleMatch) asksForEndpoint() bool {

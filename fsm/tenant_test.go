@@ -142,6 +142,13 @@ func TestOtherHomesAreBounded(t *testing.T) {
 	}
 }
 
+// A rule on the key is not mistaken for a renamed rule on the user name once it is gone.
+func TestRemovedKeyRuleSplitsNoDevice(t *testing.T) {
+	w := tenantWorld(t, toEast("other", RuleMatch{Username: "bob"}), toEast("r", RuleMatch{Key: "s*"}))
+	w.must(w.bindTenant(TenantFacts{Username: "token-1", Rule: "r", KeyRule: true}, "e1"), &RemoveRule{Name: "r"})
+	w.wantHome(TenantFacts{Username: "token-2"}, "e1", true)
+}
+
 func TestGoldenTenants(t *testing.T) {
 	w := tenantWorld(t, toEast("b", RuleMatch{Listener: "b"}))
 	a := w.bindTenant(TenantFacts{

@@ -14,7 +14,8 @@ func (v *View) FindTenant(req *Request) fsm.Tenant {
 		facts.ClientID = f.texts[factClientID]
 	}
 	if req.rule, req.matched = v.matchRule(req), true; req.rule != noRule {
-		facts.Rule = v.rules.of.Items[req.rule].Name
+		rule := &v.rules.of.Items[req.rule]
+		facts.Rule, facts.KeyRule = rule.Name, rule.Match.AsksOnlyForKey(v.Topology.Settings.Identity)
 	}
 	tenant := facts.Tenant(v.Topology.Settings.Secret)
 	if req.Found && !v.rulesWait() && !v.mayMatchRule(f, req.Device.Tenant) {
