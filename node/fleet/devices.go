@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
-	"slices"
+	"errors"
 	"sync"
 	"time"
 
@@ -114,46 +114,39 @@ func (f *Fleet) answerDevices(_ context.Context, r devicesRequest) (out devicesR
 
 // silence remembers which gateways did not answer lately.
 type silence struct {
-	mu    sync.Mutex
-	until map[fsm.GatewayID]time.Time
-	slow  map[fsm.GatewayID]time.Time // since when all requests have timed out
+	mu       sync.Mutex
+	gateways map[fsm.GatewayID]silentGateway
 }
 
-func (s *silence) noteTimeout(id fsm.GatewayID, timedOut bool, now time.Time) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.slow == nil {
-		s.slow = map[fsm.GatewayID]time.Time{}
-	}
-	if s.slow[id] = cmp.Or(s.slow[id], now); !timedOut {
-		delete(s.slow, id)
-	}
+// silentGateway changes as a whole: moves ask at the same time, and a pause without its reason would read as "stopped".
+type silentGateway struct {
+	until time.Time // of the pause
+	slow  time.Time // since when all requests have timed out
 }
 
-// isSlow reports whether a gateway began to time out a moment ago.
-func (s *silence) isSlow(id fsm.GatewayID) bool {
+// isSlow reports whether the gateway began to time out a moment ago.
+func (g silentGateway) isSlow() bool { return time.Since(g.slow) < slowTime }
+
+func (s *silence) find(id fsm.GatewayID) silentGateway {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return time.Since(s.slow[id]) < slowTime
+	return s.gateways[id]
 }
 
-func (s *silence) lasts(id fsm.GatewayID, now time.Time) bool {
+// noteOutcome records how a request ended, and reports whether the gateway may still have sessions that it did not tell.
+func (s *silence) noteOutcome(id fsm.GatewayID, err error, asked time.Time) (unsure bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return now.Before(s.until[id])
-}
-
-func (s *silence) note(ids []fsm.GatewayID, now time.Time) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for id, until := range s.until {
-		if !now.Before(until) {
-			delete(s.until, id)
-		}
+	if err == nil {
+		delete(s.gateways, id)
+		return false
 	}
-	for _, id := range ids {
-		s.until[id] = now.Add(silentPause)
+	g := silentGateway{until: asked.Add(silentPause)}
+	if time.Since(asked) > devicesWait/2 {
+		g.slow = cmp.Or(s.gateways[id].slow, asked)
 	}
+	s.gateways[id] = g
+	return g.isSlow()
 }
 
 // FindDevices asks all gateways where devices are connected. With a since above 0, it also says why those that have no session were refused in that time.
@@ -168,24 +161,26 @@ func (f *Fleet) FindDevices(ctx context.Context, keys []fsm.DeviceKey, since tim
 	defer cancel()
 	now := time.Now()
 	var ids []fsm.GatewayID
+	unsure := false
 	for _, id := range f.roster() {
-		if f.silent.lasts(id, now) {
-			missing = append(missing, id)
+		if g := f.silent.find(id); now.Before(g.until) {
+			missing, unsure = append(missing, id), unsure || g.isSlow()
 		} else {
 			ids = append(ids, id)
 		}
 	}
 	states = make([]DeviceState, len(keys))
 	last := make([]int64, len(keys)) // refusal
-	var mu sync.Mutex                // guards both
+	var mu sync.Mutex                // guards both, and unsure
 	failed := f.each(ctx, ids, func(ctx context.Context, id fsm.GatewayID) error {
 		reply, err := ask[devicesReply](ctx, &f.gateways, id, callDevices, request)
-		f.silent.noteTimeout(id, err != nil && time.Since(now) > devicesWait/2, now)
+		mu.Lock()
+		defer mu.Unlock()
+		// A caller that gives up learns nothing about the gateway.
+		unsure = errors.Is(ctx.Err(), context.Canceled) || f.silent.noteOutcome(id, err, now) || unsure
 		if err != nil {
 			return err
 		}
-		mu.Lock()
-		defer mu.Unlock()
 		for b := reply.Places; len(b) >= 12; b = b[12:] {
 			if at := int(binary.BigEndian.Uint32(b)); at < len(states) {
 				states[at].Places = append(states[at].Places, proxy.Place{
@@ -201,8 +196,7 @@ func (f *Fleet) FindDevices(ctx context.Context, keys []fsm.DeviceKey, since tim
 		}
 		return nil
 	})
-	f.silent.note(failed, now)
-	if missing = append(missing, failed...); slices.ContainsFunc(missing, f.silent.isSlow) {
+	if missing = append(missing, failed...); unsure {
 		for i := range states {
 			states[i].Unsure = len(states[i].Places) == 0
 		}

@@ -71,7 +71,7 @@ func New(tables *fsm.Tables, drain func()) *Fleet {
 	rand.Read(b[:])
 	return &Fleet{
 		gateways: gateways{tables: tables, wait: answerWait}, drain: drain, alarms: noAlarms, epoch: binary.BigEndian.Uint32(b[:]) | 1, maxDigests: 1 << 20,
-		silent: silence{until: map[fsm.GatewayID]time.Time{}},
+		silent: silence{gateways: map[fsm.GatewayID]silentGateway{}},
 		events: newEventRing(time.Now()), history: series.New(),
 	}
 }

@@ -85,7 +85,7 @@ func (f *Fleet) answerFarewell(_ context.Context, r farewell) (struct{}, error) 
 func (f *Fleet) SayFarewell(ctx context.Context, self fsm.GatewayID) {
 	var told sync.WaitGroup
 	defer told.Wait()
-	for _, id := range f.roster() {
+	for _, id := range f.listKnown() {
 		if id != self {
 			told.Go(func() { _, _ = ask[struct{}](ctx, &f.gateways, id, callFarewell, farewell{self}) }) // without it, that gateway reports a crash
 		}

@@ -33,8 +33,19 @@ type gateways struct {
 	wait   time.Duration // for one answer
 }
 
-// roster returns the ids of all gateways, sorted.
+// unknownGateways stands for the fleet until this gateway has its tables. It never answers, so no answer looks complete.
+const unknownGateways fsm.GatewayID = "unknown"
+
+// roster returns the gateways that a complete answer needs, sorted.
 func (g *gateways) roster() []fsm.GatewayID {
+	if ids := g.listKnown(); len(ids) > 0 {
+		return ids
+	}
+	return []fsm.GatewayID{unknownGateways}
+}
+
+// listKnown returns the ids of the gateways in the tables, sorted.
+func (g *gateways) listKnown() []fsm.GatewayID {
 	rows := g.tables.Topology().Gateways
 	ids := make([]fsm.GatewayID, len(rows))
 	for i := range rows {

@@ -42,7 +42,7 @@ func findDownNodes(
 		suspected = suspected || doubted && n.State == fsm.NodeUp
 		switch {
 		case cast(health.Answers):
-		case !cast(health.NoVote) && !cast(health.Doubtful):
+		case !cast(health.NoVote) && (!cast(health.Doubtful) || failsForMost(n.ID, reports)):
 			down[n.ID] = cast(health.Fails)
 		case c.Spec.Driver == fsm.DriverStatic:
 			down[n.ID] = n.State == fsm.NodeDown
@@ -51,6 +51,18 @@ func findDownNodes(
 		}
 	}
 	return down, suspected
+}
+
+// failsForMost reports whether most gateways are sure that a node fails. A gateway that has just started and shares
+// their doubt need not be waited for.
+func failsForMost(id fsm.NodeID, reports []health.Report) bool {
+	failing := 0
+	for _, r := range reports {
+		if r.Votes[id] == health.Fails {
+			failing++
+		}
+	}
+	return 2*failing > len(reports)+1 // the leader reports twice
 }
 
 // judgeNodes looks for a usable node. A draining node is one: devices go there when no other accepts them.
