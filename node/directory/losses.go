@@ -131,7 +131,7 @@ func (l *lossReporter) reportLoss(ctx context.Context, v *view, lost fsm.Gateway
 // resetAfterLoss makes up for devices that no partition knows.
 func (l *lossReporter) resetAfterLoss(e GatewayEvent) {
 	if e.ID != l.Self { // this gateway sent its own reset when it started
-		e.Change, e.Reason, e.Before = GatewayReset, reasonCrash, e.At
+		e.Change, e.Reason, e.Before = GatewayReset, reasonLost, e.At
 		l.Reporter.ReportGateway(e)
 	}
 	l.partition.requestResets(e.ID)

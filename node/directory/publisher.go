@@ -261,7 +261,7 @@ func (p *publisher) applyNotice(from fsm.GatewayID, m *message) {
 	case kindMissed:
 		p.presence.repeatAfterAbsence(time.Now())
 	case kindReset:
-		p.presence.scheduleReset(reasonCrash)
+		p.presence.scheduleReset(reasonLost)
 	case kindAnnounce:
 		p.presence.repeatOnline(&m.record)
 	case kindGone, kindSuperseded, kindOlder, kindUnknown:

@@ -108,7 +108,14 @@ func (t *truth) judgeEvent(e history.Event) string {
 			return "that gateway was well and with the majority"
 		}
 	case history.GatewayReset:
-		if !t.lostKnowledge(e.Targets[0], window{t.begin, e.At}) {
+		if e.Text == "gateway_lost" { // to the others, a partition looks like a crash
+			vanished := func(s *span) bool {
+				return hitsGateways(s) && (!s.does(history.Restart) || s.does(history.Ended) || s.does(history.Wiped))
+			}
+			if !t.hasFault(lookBack(e, t.limits.Converge), vanished) {
+				return "no gateway crashed or was cut off"
+			}
+		} else if !t.lostKnowledge(e.Targets[0], window{t.begin, e.At}) {
 			return "that gateway did not crash"
 		}
 	}

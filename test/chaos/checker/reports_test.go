@@ -218,6 +218,11 @@ func TestPresence(t *testing.T) {
 			s.cutOff("gw-3")
 			s.notify(55, 56, history.GatewayLost, "", "gw-1", "")
 		}},
+		"reset after an orderly restart": {"no gateway crashed", func(s *story) {
+			s.cutOff("gw-2", history.Restart)
+			s.notify(60, 62, history.GatewayReset, "", "gw-2", "")
+			s.events[len(s.events)-1].Text = "gateway_lost"
+		}},
 		"reset after a crash": {"", func(s *story) {
 			s.cutOff("gw-2", history.Ended)
 			s.dropEvents(history.DeviceOffline, "b")
@@ -262,8 +267,8 @@ func TestNodeStatesAndAlarms(t *testing.T) {
 		"empty and quiet":    {"no alarm " + alarmSessions, quiet(332)},
 		"only the mirror":    {"no alarm", alarm(132, alarmDown, "blue-static")},
 		"wrong cluster":      {"without a cause", alarm(110, alarmDown, "blue, red")},
-		"visitors left":      {"", alarm(379, alarmSessions, "fake lost; mosquitto lost")},
-		"visitors and red":   {"without a cause", alarm(379, alarmSessions, "fake lost; red lost")},
+		"visitors left":      {"", alarm(377, alarmSessions, "fake lost; mosquitto lost")},
+		"visitors and red":   {"without a cause", alarm(377, alarmSessions, "fake lost; red lost")},
 		"alarm stays on":     {"without a cause", alarm(175, alarmDown, "blue")},
 	}
 	for _, name := range []string{alarmRefusing, alarmSessions, "standby", "webhook", "registry", "no_leader", "move"} {

@@ -249,7 +249,7 @@ func countMosquitto(log string, hosts []string) Count {
 	var c Count
 	for scanner := bufio.NewScanner(strings.NewReader(log)); scanner.Scan(); {
 		_, what, _ := strings.Cut(scanner.Text(), ": ")
-		if from, ok := strings.CutPrefix(what, "New client connected from "); ok {
+		if from, ok := strings.CutPrefix(what, "New client connected from "); ok && !strings.Contains(from, " as turnout-probe-") {
 			c.Connects++
 			from, _, _ = strings.Cut(from, " as ")
 			if host, _, err := net.SplitHostPort(from); err != nil || !slices.Contains(hosts, host) {
