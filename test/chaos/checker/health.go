@@ -139,7 +139,11 @@ func (t *truth) countSessions(cluster string, during window) (n int) {
 func (t *truth) hasCause(row history.Row, during window) bool {
 	cutOff := t.troubled(row.Gateway, history.Reach, during.from, during.to)
 	switch row.Name {
-	case alarmDown, alarmRefusing, "standby":
+	case "standby":
+		return slices.ContainsFunc(t.lost(), func(s *span) bool {
+			return namesCluster(row, s.cluster) && during.touches(window{s.from, s.mended})
+		})
+	case alarmDown, alarmRefusing:
 		return t.hadOutage(row, during)
 	case alarmSessions:
 		return t.hadOutage(row, during) || t.hasFault(during, hitsDevices) || during.to > t.rest && namesOnlyVisited(row) ||

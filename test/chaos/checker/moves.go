@@ -34,7 +34,7 @@ func (t *truth) countArrivals(e history.Event) (there, came, stayed int) {
 	for _, device := range e.Targets {
 		before := t.findOpen(device, e.Call)
 		atTarget := slices.DeleteFunc(t.findPossible(device, during), func(s *session) bool {
-			return s.cluster != e.Cluster && !t.standsIn(s, []string{e.Cluster}) || t.lastSeen[s] < e.Call
+			return s.cluster != e.Cluster || t.lastSeen[s] < e.Call
 		})
 		switch {
 		case len(atTarget) > 0:

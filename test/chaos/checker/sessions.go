@@ -2,6 +2,7 @@ package checker
 
 import (
 	"slices"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/test/chaos/history"
 )
@@ -74,6 +75,9 @@ func (t *truth) checkCommands() *Verdict {
 	return v
 }
 
+// searchTime is how long a gateway looks for the device of a command.
+const searchTime = 500 * time.Millisecond
+
 // judgeCommand returns what contradicts an outcome, or "".
 func (t *truth) judgeCommand(e history.Event, published []history.Event) string {
 	s := t.findCertain(e.Device, lookBack(e, t.limits.Fresh))
@@ -91,6 +95,7 @@ func (t *truth) judgeCommand(e history.Event, published []history.Event) string 
 		return "that node did not get it"
 	case s != nil && (e.Text == "offline" || e.Node != s.node && !t.isCutOff(lately, e.Gateway, s.gateway)):
 		return "the device was at " + s.node + " through " + s.gateway
+	case published[0].At > plus(e.Call, searchTime): // a search that timed out must not claim "offline"
 	case e.Text != "offline" && len(t.findPossible(e.Device, lookBack(e, 0))) == 0 && !t.hasFault(lately, hitsGateways):
 		return "the device was offline"
 	}

@@ -65,7 +65,7 @@ func (c *container) work(ctx context.Context) error { return c.make(ctx, "run") 
 
 func (c *container) make(ctx context.Context, verb ...string) error {
 	args := append(verb, "--name", c.docker(), "--label", label, "--hostname", c.name, "--network", c.network, "--ip", c.address,
-		"--log-opt", "max-size=64m", "--stop-timeout", "40")
+		"--log-opt", "max-size=64m", "--stop-timeout", "40", "--no-healthcheck")
 	for _, e := range c.env {
 		args = append(args, "--env", e)
 	}
