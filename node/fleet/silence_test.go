@@ -22,7 +22,8 @@ func TestAnswersWithoutTablesAreIncomplete(t *testing.T) {
 	f := New(fsm.New(), nil)
 	f.Connect(unreachable(func() {}), nil)
 	page, err := f.ListSessions(t.Context(), api.SessionQuery{Limit: 1})
-	if _, complete := f.Locate(t.Context(), "a"); err != nil || complete || !page.Partial || !f.ListAlarms(t.Context()).Partial {
+	_, complete := f.Locate(t.Context(), "a")
+	if err != nil || complete || !page.Partial || !f.ListAlarms(t.Context()).Partial {
 		t.Errorf("an answer looks complete: %+v, %v, %v", page, complete, err)
 	}
 }

@@ -89,7 +89,8 @@ func (t *truth) checkAlarms() *Verdict {
 				continue
 			}
 			tally["due"]++
-			if !slices.ContainsFunc(e.Rows, func(row history.Row) bool { return row.Name == due && namesCluster(row, cluster) }) {
+			isDue := func(row history.Row) bool { return row.Name == due && namesCluster(row, cluster) }
+			if !slices.ContainsFunc(e.Rows, isDue) {
 				v.add(t.world, e.At, "", "%s shows no alarm %s for %s after %s", e.Gateway, due, cluster, t.limits.Converge)
 			}
 		}
@@ -106,6 +107,7 @@ func namesCluster(row history.Row, cluster string) bool {
 // findDueAlarm returns the alarm for the state that a cluster was in all the while, or "".
 func (t *truth) findDueAlarm(cluster string, during window) string {
 	nodes := slices.DeleteFunc(t.nodesOf(cluster), func(node string) bool { return t.wasDead(node, during) })
+	accepted := func(n string) bool { return !t.wasRefusing(n, during.from) || !t.wasRefusing(n, during.to) }
 	switch {
 	case during.from < t.begin:
 		return ""
@@ -114,7 +116,7 @@ func (t *truth) findDueAlarm(cluster string, during window) string {
 	case t.countSessions(cluster, during) > 0,
 		t.countSessions(cluster, window{minus(during.from, t.limits.Stale), during.from}) < leastSessions:
 		return ""
-	case !slices.ContainsFunc(nodes, func(n string) bool { return !t.wasRefusing(n, during.from) || !t.wasRefusing(n, during.to) }):
+	case !slices.ContainsFunc(nodes, accepted):
 		if t.hasFault(during, hitsDevices) {
 			return "" // nobody came to be refused
 		}

@@ -90,7 +90,8 @@ func (t *truth) lostKnowledge(gateway string, during window) bool {
 func (t *truth) judgeEvent(e history.Event) string {
 	switch e.Name {
 	case history.DeviceOnline:
-		if !slices.ContainsFunc(t.reached[e.Device], func(s *session) bool { return s.began <= e.At && announcesSession(e, s) }) {
+		announced := func(s *session) bool { return s.began <= e.At && announcesSession(e, s) }
+		if !slices.ContainsFunc(t.reached[e.Device], announced) {
 			return e.Node + " never had that session"
 		}
 	case history.DeviceOffline:

@@ -1,7 +1,8 @@
 //go:build linux
 
 // Host is everything around the gateways in a chaos run, as one static program with a verb for each part: broker is an MQTT broker node, manager the
-// management API of a broker cluster, load the devices and the operators. Each writes down what it saw through test/chaos/history. It is its own
+// management API of a broker cluster, load the devices, the operators, the webhook receiver and the registry.
+// Each writes down what it saw through test/chaos/history. It is its own
 // MQTT on both ends, because what is told must be exact: a library that sends again, connects again or acknowledges by itself would blur it.
 //
 //	host broker  -record DIR -name NODE -cluster NAME -address HOST:PORT -pace D
