@@ -6,6 +6,7 @@
 package outage
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -23,6 +24,9 @@ const (
 	writeTimeout  = 5 * time.Second
 	samplesAtOnce = 16 // clusters in one question; a sample has up to 24 KiB
 	maxNamed      = 20 // clusters in the text of an alarm
+	// A new leader keeps the alarms of the last one while it gathers evidence: briefly if it finds nothing wrong.
+	minInherit = 6 * time.Second
+	maxInherit = 15 * time.Second
 )
 
 // Judge judges the broker clusters. All exported fields are required.
@@ -34,7 +38,9 @@ type Judge struct {
 	SetAlarm func(name, text string)                                // an empty text clears it
 	Logger   *slog.Logger
 
-	clusters map[fsm.ClusterID]clusterState
+	clusters  map[fsm.ClusterID]clusterState
+	alarms    map[string]string // texts by name; replaced, never changed
+	inherited map[string]string // from the last leader, until this one has judged
 }
 
 // clusterState is what one round leaves for the next.
@@ -47,14 +53,33 @@ type clusterState struct {
 // Lead judges until ctx ends. Only one call may run at a time.
 func (j *Judge) Lead(ctx context.Context) {
 	j.clusters = nil
-	defer j.setAlarms(nil) // the next leader raises them
+	j.inherited = j.AskSelf(health.Question{Recall: true}).Alarms
+	j.setAlarms(nil)
+	defer func() { // the next leader raises them
+		j.inherited = nil
+		j.setAlarms(nil)
+	}()
+	began := time.Now()
 	for tick := time.Tick(roundPause); ctx.Err() == nil; {
+		if led := time.Since(began); led >= maxInherit || led >= minInherit && !j.hasDoubts() {
+			j.inherited = nil
+		}
 		j.judgeClusters(ctx, j.Tables.Topology())
 		select {
 		case <-ctx.Done():
 		case <-tick:
 		}
 	}
+}
+
+// hasDoubts reports whether the last round found anything wrong.
+func (j *Judge) hasDoubts() bool {
+	for _, c := range j.clusters {
+		if c.suspected || !c.failingSince.IsZero() {
+			return true
+		}
+	}
+	return false
 }
 
 func (j *Judge) judgeClusters(ctx context.Context, topo *fsm.Topology) {
@@ -107,7 +132,7 @@ func (j *Judge) gatherReports(ctx context.Context, topo *fsm.Topology) []health.
 	doubted := slices.DeleteFunc(watched, func(id fsm.NodeID) bool {
 		return own.Votes[id] == health.Answers || own.Votes[id] == health.NoVote
 	})
-	return append(j.AskAll(ctx, health.Question{Nodes: doubted}), health.Report{Votes: own.Votes})
+	return append(j.AskAll(ctx, health.Question{Nodes: doubted, Alarms: j.alarms}), health.Report{Votes: own.Votes})
 }
 
 // gatherSamples merges the samples of the clusters whose summaries look bad. Summaries count a device at each gateway.
@@ -159,11 +184,16 @@ func (j *Judge) writeNodeStates(ctx context.Context, c *fsm.Cluster, down map[fs
 }
 
 func (j *Judge) setAlarms(texts map[string][]string) {
+	j.alarms = map[string]string{}
 	for _, name := range []string{peer.AlarmClusterDown, peer.AlarmClusterRefusing, peer.AlarmSessionsLost} {
 		list := texts[name]
 		if more := len(list) - maxNamed; more > 0 {
 			list = append(list[:maxNamed], fmt.Sprintf("and %d more", more))
 		}
-		j.SetAlarm(name, strings.Join(list, "; "))
+		if len(list) > 0 {
+			delete(j.inherited, name)
+		}
+		j.alarms[name] = cmp.Or(strings.Join(list, "; "), j.inherited[name])
+		j.SetAlarm(name, j.alarms[name])
 	}
 }

@@ -27,6 +27,7 @@ type world struct {
 	node     fsm.NodeID
 	monitors [3]*health.Monitor
 	trackers [3]*health.Tracker
+	resign   context.CancelFunc
 
 	mu           sync.Mutex
 	probeResults [3]cause.Reason
@@ -63,8 +64,19 @@ func newWorld(t *testing.T) *world {
 		})
 		go w.monitors[i].Run(t.Context())
 	}
+	w.elect(0)
+	w.expectState("", fsm.NodeUp)
+	return w
+}
+
+// elect makes a gateway the leader.
+func (w *world) elect(gateway int) {
+	if w.resign != nil {
+		w.resign()
+		synctest.Wait()
+	}
 	j := Judge{
-		Tables: w.Tables.Tables, Propose: w.Propose, AskSelf: w.monitors[0].Answer, Logger: slog.New(slog.DiscardHandler),
+		Tables: w.Tables.Tables, Propose: w.Propose, AskSelf: w.monitors[gateway].Answer, Logger: slog.New(slog.DiscardHandler),
 		SetAlarm: func(name, text string) { w.withLock(func() { w.alarms[name] = text }) },
 		AskAll: func(_ context.Context, q health.Question) (reports []health.Report) {
 			for _, m := range w.monitors {
@@ -73,9 +85,9 @@ func newWorld(t *testing.T) *world {
 			return reports
 		},
 	}
-	go j.Lead(t.Context())
-	w.expectState("", fsm.NodeUp)
-	return w
+	var term context.Context
+	term, w.resign = context.WithCancel(w.t.Context())
+	go j.Lead(term)
 }
 
 func (w *world) withLock(f func()) {
@@ -194,6 +206,26 @@ func TestNodeStates(t *testing.T) {
 		w.failDevice(1, cause.Refused)
 		w.expectState("cluster_down", fsm.NodeUp)
 		w.setProbeResult("")
+		w.expectState("", fsm.NodeUp)
+	})
+}
+
+func TestAlarmOutlastsItsLeader(t *testing.T) {
+	runWorld(t, "refusing", func(w *world) {
+		w.noteDevices(0, 50, health.Refused, true)
+		w.expectState("cluster_refusing", fsm.NodeUp)
+		w.elect(1)
+		for second := range 20 {
+			time.Sleep(time.Second)
+			w.withLock(func() {
+				if w.alarms["cluster_refusing"] == "" {
+					w.t.Errorf("the alarm is off %d s after the election", second+1)
+				}
+			})
+		}
+		w.noteDevices(0, 50, health.Accepted, true)
+		w.withLock(func() { w.sessions = 50 })
+		w.elect(2)
 		w.expectState("", fsm.NodeUp)
 	})
 }

@@ -2,7 +2,9 @@ package health
 
 import (
 	"context"
+	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -18,12 +20,23 @@ type Monitor struct {
 	sessions func() map[fsm.NodeID]int
 	nodes    nodeProber
 	clusters sync.Map // of fsm.ClusterID to *clusterOutcomes
+	alarms   atomic.Pointer[heardAlarms]
+}
+
+// alarmMemory is how long a gateway keeps the leader's alarms for the next leader.
+const alarmMemory = 20 * time.Second
+
+type heardAlarms struct {
+	texts map[string]string
+	at    time.Time
 }
 
 // Question is what the leader asks a gateway.
 type Question struct {
-	Nodes   []fsm.NodeID    `cbor:"1,keyasint,omitempty"` // to probe from now on, and to vote on
-	Samples []fsm.ClusterID `cbor:"2,keyasint,omitempty"`
+	Nodes   []fsm.NodeID      `cbor:"1,keyasint,omitempty"` // to probe from now on, and to vote on
+	Samples []fsm.ClusterID   `cbor:"2,keyasint,omitempty"`
+	Alarms  map[string]string `cbor:"3,keyasint,omitempty"` // the leader's texts by name; "" is off
+	Recall  bool              `cbor:"4,keyasint,omitempty"` // asks for the last Alarms
 }
 
 // Report answers a Question.
@@ -31,6 +44,7 @@ type Report struct {
 	Votes    map[fsm.NodeID]Vote       `cbor:"1,keyasint,omitempty"` // also on failing nodes that nobody asked about
 	Clusters map[fsm.ClusterID]Summary `cbor:"2,keyasint,omitempty"`
 	Samples  map[fsm.ClusterID]Sample  `cbor:"3,keyasint,omitempty"`
+	Alarms   map[string]string         `cbor:"4,keyasint,omitempty"` // with Recall
 }
 
 // NewMonitor allocates. It sends no probe before Run.
@@ -80,6 +94,12 @@ func (m *Monitor) Answer(q Question) Report {
 		if s := c.(*clusterOutcomes).readSummary(); s != (Summary{}) {
 			r.Clusters[id.(fsm.ClusterID)] = s
 		}
+	}
+	if len(q.Alarms) > 0 {
+		m.alarms.Store(&heardAlarms{q.Alarms, time.Now()})
+	}
+	if heard := m.alarms.Load(); q.Recall && heard != nil && time.Since(heard.at) < alarmMemory {
+		r.Alarms = maps.Clone(heard.texts)
 	}
 	for _, id := range q.Samples {
 		r.Samples[id] = m.outcomesOf(id).copySample()
