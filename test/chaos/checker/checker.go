@@ -104,12 +104,14 @@ type world struct {
 	reached  map[string][]*session // by device, by time
 	of       map[key][]*session
 	writes   map[string][]history.Event // of the operator, by device
+	placed   map[string]string          // the registry's cluster, by device
 }
 
 func newWorld(events []history.Event, limits Limits) *world {
 	w := &world{
 		limits: limits, events: events, gateways: map[string]string{}, tries: map[key]*attempt{}, sessions: map[string]*session{},
 		reached: map[string][]*session{}, of: map[key][]*session{}, writes: map[string][]history.Event{},
+		placed: map[string]string{},
 	}
 	for _, e := range events {
 		switch e.Kind {
@@ -121,6 +123,8 @@ func newWorld(events []history.Event, limits Limits) *world {
 			w.rested = e.At
 		case history.GatewayAt:
 			w.gateways[e.Gateway] = e.Name
+		case history.Placed:
+			w.placed[e.Device] = e.Cluster
 		case history.Topology:
 			w.changes = append(w.changes, e)
 		case history.Write:

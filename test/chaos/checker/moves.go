@@ -63,17 +63,13 @@ func (t *truth) findOpen(device string, at int64) *session {
 // checkPlacements: until an operator steps in, a device reaches only the cluster that the registry named.
 func (t *truth) checkPlacements() *Verdict {
 	v := &Verdict{Invariant: "new devices went where the registry said"}
-	placed := map[string]string{}
-	for _, e := range t.byKind[history.Placed] {
-		placed[e.Device] = e.Cluster
-	}
-	for _, device := range sorted(placed) {
+	for _, device := range sorted(t.placed) {
 		for _, s := range t.reached[device] {
 			if writes := t.writes[device]; len(writes) > 0 && writes[0].Call <= s.began {
 				break
 			}
-			if v.Checked++; s.cluster != placed[device] && !t.standsIn(s, []string{placed[device]}) {
-				v.add(t.world, s.began, device, "%s reached %s, but the registry said %s", device, s.cluster, placed[device])
+			if v.Checked++; s.cluster != t.placed[device] && !t.standsIn(s, []string{t.placed[device]}) {
+				v.add(t.world, s.began, device, "%s reached %s, but the registry said %s", device, s.cluster, t.placed[device])
 			}
 		}
 	}

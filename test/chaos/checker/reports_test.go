@@ -276,3 +276,16 @@ func TestNodeStatesAndAlarms(t *testing.T) {
 	}
 	runReportCases(t, cases)
 }
+
+// A device that begins at a standby may leave it only if the registry named the lost cluster.
+func TestRegistryNamesALostCluster(t *testing.T) {
+	for cluster, want := range map[string]int{"red": 0, "blue": 1} {
+		s := good()
+		s.add(171_000, "load", history.Event{Kind: history.Placed, Device: "n", Cluster: cluster})
+		s.session(172_000, "n", 1, "gw-1", "blue-1")
+		s.session(180_000, "n", 2, "gw-1", "red-2")
+		if got := s.judged().Violations(); len(got) != want {
+			t.Errorf("placed in %s: %v", cluster, got)
+		}
+	}
+}

@@ -157,6 +157,9 @@ func (w *world) visit(h *homes, s *session) string {
 	defer func() { h.ever = append(h.ever, s.node) }()
 	if len(h.may) == 0 { // this is its node, or stands in for one that is in trouble
 		h.may, h.from = []string{s.node}, s.began
+		if home := w.placed[s.device]; w.standsIn(s, []string{home}) { // the registry named a cluster that is lost
+			h.may = append(h.may, w.nodesOf(home)...)
+		}
 		for _, n := range w.nodesOf(s.cluster) {
 			if n != s.node && troubled(n) {
 				h.may = append(h.may, n)
