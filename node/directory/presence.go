@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -149,7 +150,7 @@ func (p *presence) advance(now time.Time) {
 		case d == nil:
 			return
 		case d.number == 0:
-			d.gone = [2]bool{}
+			d.gone, d.asked = [2]bool{}, cmp.Or(d.asked, now)
 			p.streams.sendRecord(kindQuery, &d.record)
 			room--
 		case d.number <= backlog.Done:
@@ -189,7 +190,7 @@ func (p *presence) applyVerdict(from fsm.GatewayID, m *message) {
 		for i, id := range p.streams.findTargets(&d.record) {
 			d.gone[i] = d.gone[i] || id == from || id == ""
 		}
-		if d.gone[0] && d.gone[1] {
+		if d.gone[0] && d.gone[1] && d.believeGone(time.Now(), p.streams.queryDelay()+queryPause) {
 			p.reportOffline(d)
 		}
 	}
