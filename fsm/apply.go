@@ -56,6 +56,10 @@ func (t *Tables) apply(index uint64, c Command) Result {
 		return t.applyMarkMoveDevices(c)
 	case *SwitchStandby:
 		return t.applySwitchStandby(index, c)
+	case *PutApplication:
+		return t.applyPutApplication(index, c)
+	case *RemoveApplication:
+		return t.applyRemoveApplication(index, c)
 	case *Recorded:
 		return t.applyRecorded(index, c)
 	}
@@ -132,6 +136,8 @@ func (t *Tables) applyRemoveCluster(index uint64, c *RemoveCluster) Result {
 		return refusal(NewError(CodeInUse, "name", "devices are assigned to or placed in this cluster: %d", t.devices.counts.of(cluster.ID)))
 	case topo.Settings.Unknown.Cluster == c.Name:
 		return refusal(NewError(CodeInUse, "name", "the policy for unknown devices names this cluster"))
+	case topo.Settings.OtherTopics.Cluster == c.Name:
+		return refusal(NewError(CodeInUse, "name", "the setting for other topics names this cluster"))
 	}
 	if user := topo.standbyFor(c.Name); user != "" {
 		return refusal(NewError(CodeInUse, "name", "this cluster is the standby of %q", string(user)))
@@ -282,6 +288,9 @@ func (t *Tables) applyPutSettings(index uint64, c *PutSettings) Result {
 		if ch.Stopped != nil {
 			s.Closing.Stopped = *ch.Stopped
 		}
+	}
+	if err := s.changeTopics(c, topo); err != nil {
+		return refusal(err)
 	}
 	s.Expiry.change(c.Expiry)
 	s.Version = index

@@ -118,7 +118,11 @@ func (t *Tables) applyChangeMove(index uint64, c *ChangeMove) Result {
 	if err := next.change(c, t.topo.Load(), t.moves.open()); err != nil {
 		return refusal(err)
 	}
-	if next.State == old.State && next.Reverting == old.Reverting && next.Until == old.Until && next.Wave == old.Wave && next.Reason == old.Reason {
+	if c.Force && (c.Action == MoveResume || c.Action == MoveRevert) {
+		next.Spec.Force = true
+	}
+	if next.State == old.State && next.Reverting == old.Reverting && next.Until == old.Until &&
+		next.Wave == old.Wave && next.Reason == old.Reason && next.Spec.Force == old.Spec.Force {
 		return Result{Version: old.Version}
 	}
 	if c.Action != MoveWait && c.Action != MoveGoOn {

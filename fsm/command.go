@@ -34,6 +34,9 @@ const (
 	KindMarkMoveDevices Kind = 26
 
 	KindSwitchStandby Kind = 27
+
+	KindPutApplication    Kind = 30
+	KindRemoveApplication Kind = 31
 )
 
 // Command is one change of the tables. Validate checks everything that does not depend on the tables; it is called by
@@ -168,9 +171,15 @@ type PutSettings struct {
 	IfVersion *uint64        `cbor:"4,keyasint,omitempty"`
 	Closing   *ClosingChange `cbor:"5,keyasint,omitempty"`
 	Expiry    *ExpiryChange  `cbor:"6,keyasint,omitempty"`
+
+	DeviceTopics *DeviceTopicsChange `cbor:"7,keyasint,omitempty"`
+	OtherTopics  *OtherTopics        `cbor:"8,keyasint,omitempty"`
 }
 
 func (c *PutSettings) features() Features {
+	if c.DeviceTopics != nil || c.OtherTopics != nil {
+		return FeaturesFourth
+	}
 	level := FeaturesFirst
 	if c.Identity != nil {
 		level = identityFeatures(*c.Identity)
@@ -296,6 +305,10 @@ func newCommand(k Kind) Command {
 		return new(MarkMoveDevices)
 	case KindSwitchStandby:
 		return new(SwitchStandby)
+	case KindPutApplication:
+		return new(PutApplication)
+	case KindRemoveApplication:
+		return new(RemoveApplication)
 	case KindRecorded:
 		return new(Recorded)
 	}

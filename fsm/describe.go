@@ -162,6 +162,9 @@ func (c *PutSettings) describe(before, after *Topology) Change {
 	d.add("expiry.days", numberText(old.Expiry.Days), numberText(now.Expiry.Days))
 	d.add("expiry.never", boolText(old.Expiry.Never), boolText(now.Expiry.Never))
 	d.add("expiry.per_day", numberText(old.Expiry.PerDay), numberText(now.Expiry.PerDay))
+	d.add("device_topics", joinTemplates(old.DeviceTopics), joinTemplates(now.DeviceTopics))
+	d.add("other_topics.policy", old.OtherTopics.Kind, now.OtherTopics.Kind)
+	d.add("other_topics.cluster", string(old.OtherTopics.Cluster), string(now.OtherTopics.Cluster))
 	switch len(d.values) {
 	case 0:
 		return Change{}
@@ -205,6 +208,7 @@ func (d *differ) spec(old, now *ClusterSpec) {
 	d.add("connects_per_second", numberText(old.ConnectsPerSecond), numberText(now.ConnectsPerSecond))
 	d.add("node_connects_per_second", numberText(old.NodeConnectsPerSecond), numberText(now.NodeConnectsPerSecond))
 	d.add("sticky", notText(old.NotSticky), notText(now.NotSticky))
+	d.add("sharing", old.Sharing, now.Sharing)
 	d.add("max_devices", numberText(old.MaxDevices), numberText(now.MaxDevices))
 	d.add("new_devices_per_second", numberText(old.NewDevicesPerSecond), numberText(now.NewDevicesPerSecond))
 	d.add("returns_per_second", numberText(old.ReturnsPerSecond), numberText(now.ReturnsPerSecond))

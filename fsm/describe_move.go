@@ -48,6 +48,7 @@ func (c *StartMove) describeMove(before, after moveLog) Change {
 	}
 	d.add("waves", "", strings.Join(waves, ", "))
 	d.add("window", "", s.Window)
+	d.add("force", "", boolText(s.Force))
 	d.fill(&out)
 	return out
 }
@@ -68,6 +69,7 @@ func (c *ChangeMove) describeMove(before, after moveLog) Change {
 	out := Change{Operation: string(c.Action) + " move", Name: strconv.FormatUint(uint64(c.Move), 10)}
 	var d differ
 	d.add("state", old.state(), now.state())
+	d.add("force", boolText(old.Spec.Force), boolText(now.Spec.Force))
 	d.fill(&out)
 	return out
 }

@@ -38,6 +38,8 @@ type MoveSpec struct {
 	Waves     []MoveWave  `cbor:"11,keyasint,omitempty"`
 	Window    string      `cbor:"12,keyasint,omitempty"` // time of day in UTC, such as "22:00-05:00"; see ParseWindow
 	Arrive    uint32      `cbor:"13,keyasint"`           // seconds that a device which was connected has to arrive
+	// Force moves devices although the target lacks the subscriptions of a persistent application.
+	Force bool `cbor:"14,keyasint,omitempty"`
 }
 
 // MoveWave ends when Share of all devices of the move have moved. Then the move waits.
@@ -144,6 +146,7 @@ type ChangeMove struct {
 	Until     int64      `cbor:"5,keyasint,omitempty"` // for MoveWait, Unix time in milliseconds
 	Wave      uint32     `cbor:"6,keyasint,omitempty"` // for MoveWait: waves that are over
 	IfVersion *uint64    `cbor:"7,keyasint,omitempty"` // nil: any; otherwise: must equal
+	Force     bool       `cbor:"8,keyasint,omitempty"` // for MoveResume and MoveRevert: sets MoveSpec.Force
 }
 
 // MoveDevices moves a batch of devices, or returns them if the move is being reverted. Each device is judged again when it is applied.

@@ -20,13 +20,19 @@ func (*MoveDevices) Kind() Kind { return KindMoveDevices }
 func (*MarkMoveDevices) Kind() Kind { return KindMarkMoveDevices }
 
 func (c *StartMove) features() Features {
-	if c.EvenRing {
+	if c.EvenRing || c.Spec.Force {
 		return FeaturesFourth
 	}
 	return FeaturesThird
 }
 
-func (*ChangeMove) features() Features      { return FeaturesThird }
+func (c *ChangeMove) features() Features {
+	if c.Force {
+		return FeaturesFourth
+	}
+	return FeaturesThird
+}
+
 func (*MarkMoveDevices) features() Features { return FeaturesThird }
 
 func (c *MoveDevices) features() Features {

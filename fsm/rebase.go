@@ -16,6 +16,7 @@ import (
 //     are given anew (renumber.go).
 //   - Device records and draining nodes lose their orders to close sessions. Whoever was to be closed for a change of long ago is not closed for it again.
 //   - The moves of devices are the running ones, and they end. No record has the mark of one, so none can be reverted.
+//   - Running records of applications stay, and the backup adds the others.
 //   - Settings and broker clusters that nobody could have proposed are refused (restorable.go).
 //   - The history of changes is the running one, which knows more than that of the backup. Only if it is empty, that of the backup is taken. The restore
 //     is the last entry.
@@ -81,6 +82,7 @@ func (o Rebase) topology(from *Topology) *Topology {
 	t.lastCluster = max(t.lastCluster, o.Onto.lastCluster)
 	t.lastNode = max(t.lastNode, o.Onto.lastNode)
 	t.dropDrainOrders()
+	t.mergeApplications(o.Onto.Applications)
 	return t
 }
 

@@ -49,6 +49,13 @@ func (p *pinned) renumber(onto *Topology, index uint64) error {
 		}
 		topo.setCluster(&c)
 	}
+	for _, old := range p.topo.Applications {
+		a := old.Clone()
+		for i, l := range a.Legs {
+			a.Legs[i].Leg = Leg{Cluster: cluster(l.Leg.Cluster), Node: node(l.Leg.Node)}
+		}
+		topo.Applications = append(topo.Applications, a)
+	}
 	p.topo = topo
 	p.devices.rewrite(func(r row) row {
 		r.cluster, r.pin, r.binding, r.version = cluster(r.cluster), node(r.pin), node(r.binding), index

@@ -19,6 +19,9 @@ func (t *Topology) restorable(inForce Features, identity func(string) error) err
 	if e := s.Expiry; e != (ExpirySettings{}) {
 		settings.Expiry = &ExpiryChange{Days: &e.Days, Never: &e.Never, PerDay: &e.PerDay}
 	}
+	if len(s.DeviceTopics) > 0 || s.OtherTopics != (OtherTopics{}) {
+		settings.DeviceTopics, settings.OtherTopics = &DeviceTopicsChange{Templates: s.DeviceTopics}, &s.OtherTopics
+	}
 	if err := proposable(inForce, "settings", &Init{Settings: seed}, settings); err != nil {
 		return err
 	}
@@ -54,6 +57,11 @@ func (t *Topology) restorable(inForce Features, identity func(string) error) err
 		}
 		if len(names) != len(c.Nodes) { // UpdateNodes would have made one of them
 			return NewError(CodeInvalid, "", "%s of the backup: two nodes have one name", what)
+		}
+	}
+	for _, a := range t.Applications {
+		if err := proposable(inForce, "an application", &PutApplication{Application: *a}); err != nil {
+			return err
 		}
 	}
 	return t.restorableRules(inForce)

@@ -60,6 +60,11 @@ var commandMakers = map[Kind]struct {
 		rules := []Rule{o.makeRule("r0"), o.makeRule("r1")}[:o.IntN(3)]
 		return &ReplaceRules{Rules: rules, IfVersion: maybe(o.generator, o.tables.Topology().Rules.ListVersion())}
 	}},
+	KindPutApplication: {3, operator.makePutApplication},
+	KindRemoveApplication: {1, func(o operator) Command {
+		id, version := o.pickApplication()
+		return &RemoveApplication{ID: id, IfVersion: version}
+	}},
 	KindSwitchStandby: {2, func(o operator) Command {
 		c := o.pickCluster()
 		return &SwitchStandby{Cluster: c.Name, On: o.oneIn(2), IfVersion: c.Version}
@@ -162,8 +167,10 @@ func (o operator) makePutSettings() Command {
 	g := o.generator
 	return &PutSettings{
 		Identity: maybe(g, o.pickIdentity()), Force: o.oneIn(2), IfVersion: maybe(g, o.tables.Topology().Settings.Version),
-		Unknown: maybe(g, o.makePolicy(PolicyRefuse, PolicyCluster, PolicyWeighted, PolicyLeastLoaded, PolicyAsk)),
-		Closing: maybe(g, ClosingChange{PerSecond: maybe(g, o.pickRate()), Stopped: maybe(g, o.oneIn(2))}),
+		Unknown:      maybe(g, o.makePolicy(PolicyRefuse, PolicyCluster, PolicyWeighted, PolicyLeastLoaded, PolicyAsk)),
+		Closing:      maybe(g, ClosingChange{PerSecond: maybe(g, o.pickRate()), Stopped: maybe(g, o.oneIn(2))}),
+		DeviceTopics: maybe(g, DeviceTopicsChange{Templates: orZero(o, []TopicTemplate{"+/{key}/#"})}),
+		OtherTopics:  maybe(g, orZero(o, OtherTopics{Kind: OtherTopicsAll}, OtherTopics{OtherTopicsCluster, o.clusterName()})),
 		Expiry: maybe(g, ExpiryChange{
 			Days: maybe(g, pick[uint32](g, 0, 1, 1, MaxExpireDays)), Never: maybe(g, o.oneIn(3)),
 			PerDay: maybe(g, o.pickRate()),
@@ -186,7 +193,7 @@ func (o operator) makePutCluster() Command {
 		TLS:           orZero(o, &UpstreamTLS{}, &UpstreamTLS{ServerName: "b", CA: "env:CA"}, &UpstreamTLS{Insecure: true}),
 		ProxyProtocol: orZero(o, ProxyV2), ConnectsPerSecond: o.pickRate(), NodeConnectsPerSecond: o.pickRate(),
 		NotSticky: o.oneIn(4), MaxDevices: o.pickRate(), NewDevicesPerSecond: o.pickRate(),
-		ReturnsPerSecond: o.pickRate(), NoReturns: o.oneIn(2),
+		ReturnsPerSecond: o.pickRate(), NoReturns: o.oneIn(2), Sharing: orZero(o, SharingCluster, SharingNone),
 	}
 	s.Channel.Kind = orZero(o, ChannelEMQX, ChannelMQTT)
 	s.Channel.URL = map[string]string{ChannelEMQX: "http://emqx.example", ChannelMQTT: "mqtt://b:1883"}[s.Channel.Kind]
@@ -289,12 +296,35 @@ func (o operator) makePutRule() Command {
 	return put
 }
 
+func (o operator) pickApplication() (ApplicationID, *uint64) {
+	id := ApplicationID{Listener: "apps", User: orZero(o, "backend"), ClientID: fmt.Sprint("app-", o.IntN(3))}
+	if a := o.tables.Topology().Application(id); a != nil {
+		return id, maybe(o.generator, a.Version)
+	}
+	return id, nil
+}
+
+func (o operator) makePutApplication() Command {
+	id, version := o.pickApplication()
+	a := Application{
+		ID: id, Clusters: []ClusterName{pick(o.generator, AllClusters, o.clusterName())}, ExpirySeconds: o.pickRate(),
+		Filters: orZero(o, []ApplicationFilter{{"devices/+/up", 1, true, true, 2, 7}}), BrokerClientID: orZero(o, "b"),
+		Gateway: o.gateway(), Connection: o.Uint64(), Left: orZero(o, o.pickTime()), Version: o.Uint64N(2),
+	}
+	a.FollowLegs(o.tables.Topology().LegsOf(a.Clusters), 8)
+	for i := range a.Legs {
+		l := &a.Legs[i]
+		l.Subscribed, l.OwesCleanStart, l.OwesUnsubscribe = o.oneIn(2), o.oneIn(2), orZero(o, []string{"old/#"})
+	}
+	return &PutApplication{Application: a, IfVersion: version}
+}
+
 func (o operator) makeStartMove() Command {
 	from := o.pickCluster()
 	s := MoveSpec{
 		From: from.Name, To: o.clusterName(), Prefix: orZero[DeviceKey](o, "dev-1", "dev-2"), Pattern: orZero(o, "dev-*"),
 		Share: orZero[uint32](o, ShareWhole/2), Rate: MaxRate, Close: CloseMode(o.IntN(3)), Arrive: MaxMoveArrive,
-		Waves: orZero(o, []MoveWave{{Share: 1, Wait: MaxMoveWait}}), Window: orZero(o, "22:00-05:00"),
+		Waves: orZero(o, []MoveWave{{Share: 1, Wait: MaxMoveWait}}), Window: orZero(o, "22:00-05:00"), Force: o.oneIn(2),
 	}
 	if s.Rebalance = s.From == s.To; !s.Rebalance && o.oneIn(2) {
 		s.FromNode, s.Listed = orZero(o, o.pickNode(from).Name), o.oneIn(2)
@@ -310,7 +340,7 @@ func (o operator) makeChangeMove() Command {
 		Move: m.ID, Millis: o.pickTime(), Reason: orZero(o, "too many are missing"), Until: o.pickTime(), Wave: o.Uint32N(2),
 		Action: pick(o.generator,
 			MovePause, MoveResume, MoveResume, MoveCancel, MoveRevert, MoveBegin, MoveWait, MoveGoOn, MoveStop, MoveFinish),
-		IfVersion: maybe(o.generator, m.Version),
+		IfVersion: maybe(o.generator, m.Version), Force: o.oneIn(4),
 	}
 }
 

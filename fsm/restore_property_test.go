@@ -98,7 +98,8 @@ func TestEveryStateRestores(t *testing.T) {
 		}
 	}
 	refused := []string{ // by Validate; other commands or the tables set them
-		"ExpirySettings.Days", "ExpirySettings.Never", "ExpirySettings.PerDay", "Rule.Version", "Settings.Expiry",
+		"ExpirySettings.Days", "ExpirySettings.Never", "ExpirySettings.PerDay", "Rule.Version",
+		"Settings.DeviceTopics", "Settings.Expiry", "Settings.OtherTopics",
 	}
 	if d := cmp.Diff(refused, commands.listUnset()); d != "" {
 		t.Errorf("no applied command had these fields: set them in restore_generator_test.go\n%s", d)
@@ -124,6 +125,7 @@ func restoreAndCompare(t *testing.T, backup []byte, saved *Tables, into *world) 
 	if other {
 		want.renumber(onto, got.Index())
 	}
+	want.keepApplications(onto, got.Index())
 	if !reflect.DeepEqual(want, have) {
 		t.Fatalf("restored into %q:\n%s", onto.Settings.ClusterID, cmp.Diff(want, have))
 	}
@@ -141,6 +143,8 @@ type routingState struct {
 	Clusters []Cluster
 	Rules    []Rule
 	Devices  []Device
+
+	Applications []Application
 }
 
 func routingStateOf(t *Tables) *routingState {
@@ -148,6 +152,9 @@ func routingStateOf(t *Tables) *routingState {
 	s := &routingState{
 		Settings: topo.Settings, Day: topo.Day, Expired: topo.expired,
 		Rules: slices.Clone(topo.Rules.List()), Devices: all(t, DeviceFilter{}, 100),
+	}
+	for _, a := range topo.Applications {
+		s.Applications = append(s.Applications, *a.Clone())
 	}
 	for _, shared := range topo.Clusters {
 		c := *shared
@@ -168,6 +175,23 @@ func (s *routingState) dropOrders() {
 		d := &s.Devices[i]
 		d.Enforce, d.Pace, d.Moved = CloseNextConnect, 0, MoveMark{}
 	}
+}
+
+// keepApplications lets running records win. The others are subscribed nowhere.
+func (s *routingState) keepApplications(onto *Topology, index uint64) {
+	s.Applications = slices.DeleteFunc(s.Applications, func(a Application) bool { return onto.Application(a.ID) != nil })
+	for _, a := range s.Applications {
+		for i := range a.Legs {
+			a.Legs[i].Subscribed = false
+		}
+	}
+	for _, a := range onto.Applications {
+		s.Applications = append(s.Applications, *a)
+	}
+	for i := range s.Applications {
+		s.Applications[i].Version = index
+	}
+	slices.SortFunc(s.Applications, func(a, b Application) int { return a.ID.Compare(b.ID) })
 }
 
 // renumber gives new ids and versions, as another cluster of gateways does. It finds them by type and name, so the

@@ -19,6 +19,8 @@ type Topology struct {
 	Clusters []*Cluster
 	Gateways []Gateway
 	Rules    *Rules // nil until the first rule was written
+	// Applications are the persistent sessions of application listeners, sorted by id.
+	Applications []*Application
 
 	expired     uint32         // bindings that expired on Day
 	ruleByHash  map[uint32]int // Tenant.RuleHash → position in Rules
@@ -110,6 +112,8 @@ type topologyHead struct {
 	Day         Day       `cbor:"8,keyasint,omitempty"`
 	Expired     uint32    `cbor:"9,keyasint,omitempty"`
 	Rules       bool      `cbor:"19,keyasint,omitempty"` // a part with the routing rules follows the gateways
+
+	Applications int `cbor:"20,keyasint,omitempty"` // rows between the gateways and the rules
 }
 
 func newTopology(h topologyHead) *Topology {
@@ -124,11 +128,12 @@ func (t *Topology) head() topologyHead {
 	return topologyHead{
 		Index: t.Index, Settings: t.Settings, LastCluster: t.lastCluster, LastNode: t.lastNode,
 		Clusters: len(t.Clusters), Gateways: len(t.Gateways), Features: t.Features, Day: t.Day, Expired: t.expired,
-		Rules: t.Rules != nil,
+		Rules: t.Rules != nil, Applications: len(t.Applications),
 	}
 }
 
-// parts hands out the topology piece by piece: head, clusters, gateways, and the routing rules if there ever were any. Snapshots and the checksum are made of it.
+// parts hands out the topology piece by piece: head, clusters, gateways, applications, and the routing rules if there
+// ever were any. Snapshots and the checksum are made of it.
 func (t *Topology) parts(visit func(v any) error) error {
 	if err := visit(t.head()); err != nil {
 		return err
@@ -140,6 +145,11 @@ func (t *Topology) parts(visit func(v any) error) error {
 	}
 	for i := range t.Gateways {
 		if err := visit(&t.Gateways[i]); err != nil {
+			return err
+		}
+	}
+	for _, a := range t.Applications {
+		if err := visit(a); err != nil {
 			return err
 		}
 	}
@@ -179,6 +189,9 @@ func readTopology(next func(v any) error) (*Topology, error) {
 			return nil, NewError(CodeInvalid, "", "snapshot holds gateways out of order")
 		}
 		t.Gateways = append(t.Gateways, g)
+	}
+	if err := t.readApplications(h.Applications, next); err != nil {
+		return nil, err
 	}
 	if h.Rules {
 		t.Rules = new(Rules)

@@ -85,11 +85,13 @@ type ClusterSpec struct {
 	Standby       ClusterName `cbor:"21,keyasint,omitempty"`
 	StandbyAfter  uint32      `cbor:"22,keyasint,omitempty"` // seconds without an answer; 0: DefaultStandbyAfter
 	StandbyReturn uint32      `cbor:"23,keyasint,omitempty"` // seconds with answers before the devices return; 0: DefaultStandbyReturn
+	// Sharing is SharingCluster or SharingNone; empty: the driver's default. See [ClusterSpec.NodesShare].
+	Sharing string `cbor:"24,keyasint,omitempty"`
 }
 
 // features returns the level that the spec belongs to.
 func (s *ClusterSpec) features() Features {
-	if s.Ring.Algorithm == RingAlgorithm2 {
+	if s.Ring.Algorithm == RingAlgorithm2 || s.Sharing != "" {
 		return FeaturesFourth
 	}
 	if s.Standby != "" {
@@ -231,6 +233,9 @@ type Settings struct {
 	Closing ClosingSettings `cbor:"6,keyasint,omitzero"`
 	// Expiry says when bindings of devices that are not seen any more go.
 	Expiry ExpirySettings `cbor:"7,keyasint,omitzero"`
+	// DeviceTopics find the device key in a topic; empty: the default of [Topology.DeviceTopics].
+	DeviceTopics []TopicTemplate `cbor:"8,keyasint,omitempty"`
+	OtherTopics  OtherTopics     `cbor:"9,keyasint,omitzero"`
 }
 
 // CommonNamePlaceholder stands for the common name of a device's certificate in an identity template.

@@ -31,6 +31,9 @@ func (c *Init) Validate() error {
 	if s.Expiry != (ExpirySettings{}) {
 		return invalid("expiry", "is set when the cluster of gateways knows it")
 	}
+	if len(s.DeviceTopics) > 0 || s.OtherTopics != (OtherTopics{}) {
+		return invalid("device_topics", "can be set once the gateways run")
+	}
 	if s.Unknown.features() > FeaturesFirst {
 		return invalid("unknown.policy", "must be %q, %q or %q at first; others can be set once the gateways run", PolicyRefuse, PolicyCluster, PolicyWeighted)
 	}
@@ -185,6 +188,9 @@ func (c *PutSettings) Validate() error {
 		if err := checkClosePerSecond(*ch.PerSecond); err != nil {
 			return err
 		}
+	}
+	if err := c.validateTopics(); err != nil {
+		return err
 	}
 	if err := c.Expiry.validate(); err != nil {
 		return err

@@ -93,6 +93,9 @@ func (s *ClusterSpec) validateUpstream() error {
 	if s.ProxyProtocol != ProxyNone && s.ProxyProtocol != ProxyV2 {
 		return invalid("proxy_protocol", "must be %q, or left out", ProxyV2)
 	}
+	if s.Sharing != "" && s.Sharing != SharingCluster && s.Sharing != SharingNone {
+		return invalid("sharing", "must be %q or %q, or left out", SharingCluster, SharingNone)
+	}
 	if s.ConnectsPerSecond > MaxRate {
 		return invalid("connects_per_second", "must be 0 to %d", MaxRate)
 	}

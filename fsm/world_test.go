@@ -224,12 +224,18 @@ func slowSum(tb testing.TB, t *Tables) (sum uint64, rows map[ClusterID]int) {
 	if topo.Rules != nil {
 		head[19] = true
 	}
+	if n := len(topo.Applications); n > 0 {
+		head[20] = n
+	}
 	items := []any{head}
 	for _, c := range topo.Clusters {
 		items = append(items, *c)
 	}
 	for _, g := range topo.Gateways {
 		items = append(items, g)
+	}
+	for _, a := range topo.Applications {
+		items = append(items, *a)
 	}
 	if topo.Rules != nil {
 		items = append(items, *topo.Rules)
