@@ -16,20 +16,6 @@ type departure struct {
 	gone     [2]bool   // which targets have answered the last query with kindGone
 	waited   bool      // for an older session
 	trusted  bool      // the receiver has the device as online at this place
-	asked    time.Time // of the first query
-	doubted  time.Time // until when kindGone is not believed; zero: no answer was late
-}
-
-// catchUpTime is how long TCP may take to deliver what other holders sent to an owner that was briefly cut off.
-const catchUpTime = 5 * time.Second
-
-// believeGone reports whether an owner's kindGone counts. An answer that took longer than usual suggests that the owner
-// was cut off, and may still lack the device's newer session. That delays a departure once.
-func (d *departure) believeGone(now time.Time, usual time.Duration) bool {
-	if d.doubted.IsZero() && !d.waited && now.Sub(d.asked) > usual {
-		d.doubted = now.Add(catchUpTime)
-	}
-	return !now.Before(d.doubted)
 }
 
 // departures finds departures by device and by the time of their next query.

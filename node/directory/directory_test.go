@@ -134,6 +134,25 @@ func TestMinorityDeclaresNobodyLost(t *testing.T) {
 	})
 }
 
+// TestRecordOnItsWayPreventsOffline cuts off the new gateway of the devices, too briefly for gossip to notice.
+func TestRecordOnItsWayPreventsOffline(t *testing.T) {
+	for _, gateways := range []int{3, 11} {
+		runWorld(t, gateways, func(w *world) {
+			w.hosts[0].connectMany("d", 30)
+			w.pass(time.Second)
+			w.endSessions(everySession)
+			w.hosts[2].moveToSide(1)
+			w.hosts[2].connectMany("d", 20)
+			w.pass(offlineAfter + 3*time.Second)
+			w.hosts[2].moveToSide(0)
+			w.checkPicture(false)
+			if offline := w.listOffline(); len(offline) != 10 {
+				w.Errorf("%d gateways: %d offline events for 10 devices that left", gateways, len(offline))
+			}
+		})
+	}
+}
+
 // TestOneCrashLosesNothing includes offline events that waited in the gateway that crashes.
 func TestOneCrashLosesNothing(t *testing.T) {
 	for _, downtime := range []time.Duration{time.Second, time.Minute} {

@@ -18,6 +18,8 @@ type holder struct {
 	out        *outbox // nil without a connection
 	latest     *snapshot
 	synced     uint64         // hash of the view for which all entries have arrived; 0: they have not
+	marked     uint64         // the last marker that was sent over out
+	echoed     uint64         // the last marker that came back
 	entries    int            // in the partition
 	stale      int            // of these, entries from before the latest snapshot
 	sharedKeys map[uint64]int // entries with flagSharedKey, by key hash
@@ -93,6 +95,7 @@ func (p *partition) admitHolder(id fsm.GatewayID, epoch uint64, out *outbox) *ho
 	h.disconnect()
 	row, _ := p.Tables.Topology().Gateway(id)
 	h.name, h.epoch, h.out, h.synced, h.released, p.settled = row.Name, epoch, out, 0, false, false
+	h.marked = 0
 	h.notify(kindWelcome, record{})
 	if h.missed {
 		h.notify(kindMissed, record{})
@@ -112,6 +115,8 @@ func (p *partition) setView(v *view) {
 		}
 	}
 	p.checkSettled()
+	p.finishRound()
+	p.sendMarkers()
 	if time.Since(p.turned) > gonePeriod {
 		p.gone[0], p.gone[1], p.turned = map[uint64]session.Moment{}, p.gone[0], time.Now()
 	}

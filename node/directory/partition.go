@@ -20,6 +20,7 @@ type partition struct {
 	settled bool // the view has a quorum, and each of its gateways has sent all sessions for the same view
 	holders map[fsm.GatewayID]*holder
 	entries map[uint64]*entry // by DeviceHash.Client
+	barrier barrier
 	// gone remembers when devices were found offline, in this period and the last, for sessions that arrive late.
 	gone   [2]map[uint64]session.Moment
 	turned time.Time
@@ -69,15 +70,18 @@ func (p *partition) applyMessage(h *holder, out *outbox, m *message) {
 		p.putEntry(h, &m.record)
 	case kindQuery:
 		if p.settled { // otherwise the holder asks again
-			out.send(message{kind: p.judgeDeparture(p.findEntry(h, &m.record)), record: m.record})
+			p.answerQuery(h, &m.record)
 		}
+	case kindEcho:
+		h.echoed = m.number
+		p.finishRound()
 	case kindEnded, kindReported, kindDrop:
 		switch e := p.findEntry(h, &m.record); {
 		case e == nil:
 		case m.kind == kindEnded:
 			e.flags |= flagEnded
 		case m.kind == kindReported:
-			e.flags |= flagReported
+			e.flags = e.flags&^flagConfirmed | flagReported
 		default:
 			p.removeEntry(e)
 		}
@@ -154,9 +158,6 @@ func (p *partition) putEntry(h *holder, r *record) {
 
 // judgeDeparture answers a query. Only the newest session of a device reports it offline, once all others are gone.
 func (p *partition) judgeDeparture(e *entry) kind {
-	if e == nil {
-		return kindUnknown
-	}
 	e.flags = e.flags&^flagReported | flagEnded
 	verdict, topo := kindGone, p.Tables.Topology()
 	for other := p.entries[e.device.Client]; other != nil; other = other.next {
@@ -175,9 +176,6 @@ func (p *partition) judgeDeparture(e *entry) kind {
 				other.from.notify(kindAnnounce, other.record)
 			}
 		}
-	}
-	if verdict == kindGone && len(p.gone[0]) < maxGone {
-		p.gone[0][e.device.Client] = p.Sessions.Clock.Next()
 	}
 	return verdict
 }

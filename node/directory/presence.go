@@ -1,7 +1,6 @@
 package directory
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -145,12 +144,13 @@ func (p *presence) advance(now time.Time) {
 	if !backlog.Failing {
 		room -= p.continueRepetition(now, (room+1)/2)
 	}
+	again := now.Add(queryPause + p.streams.view.queryDelay() + p.streams.view.markerPause())
 	for room > 0 {
-		switch d := p.departures.takeDue(now, now.Add(queryPause+p.streams.queryDelay())); {
+		switch d := p.departures.takeDue(now, again); {
 		case d == nil:
 			return
 		case d.number == 0:
-			d.gone, d.asked = [2]bool{}, cmp.Or(d.asked, now)
+			d.gone = [2]bool{}
 			p.streams.sendRecord(kindQuery, &d.record)
 			room--
 		case d.number <= backlog.Done:
@@ -190,7 +190,7 @@ func (p *presence) applyVerdict(from fsm.GatewayID, m *message) {
 		for i, id := range p.streams.findTargets(&d.record) {
 			d.gone[i] = d.gone[i] || id == from || id == ""
 		}
-		if d.gone[0] && d.gone[1] && d.believeGone(time.Now(), p.streams.queryDelay()+queryPause) {
+		if d.gone[0] && d.gone[1] {
 			p.reportOffline(d)
 		}
 	}

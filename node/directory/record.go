@@ -28,9 +28,11 @@ const (
 	flagQuiet                       // no online event was sent, because the device came back to the same place
 	flagEnded
 	flagReported
-	flagAdopted  // the session was on another gateway, or in an earlier process
-	flagRepeated // its online event may have been repeated after that of a newer session
-	flagOutlived // set by the owner: an older session is still there, and was announced again
+	flagAdopted   // the session was on another gateway, or in an earlier process
+	flagRepeated  // its online event may have been repeated after that of a newer session
+	flagOutlived  // set by the owner: an older session is still there, and was announced again
+	flagQueued    // set by the owner: a query waits at the barrier
+	flagConfirmed // set by the owner: it has passed the barrier
 )
 
 func (r *record) has(f flags) bool { return r.flags&f != 0 }

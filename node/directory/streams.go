@@ -41,15 +41,15 @@ func (ss *streams) sendRecord(k kind, r *record) {
 			s.out.add(message{kind: k, record: *r})
 			s.urgent = s.urgent || k == kindPut || id == ss.Self
 			if k == kindQuery && s.flushAt.IsZero() {
-				s.flushAt = time.Now().Add(ss.queryDelay())
+				s.flushAt = time.Now().Add(ss.view.queryDelay())
 			}
 		}
 	}
 }
 
 // queryDelay is how long a query waits to share a packet. The more gateways there are, the emptier is each stream.
-func (ss *streams) queryDelay() time.Duration {
-	return min(time.Duration(len(ss.view.ids)/5)*tickPause*2, 2*time.Second)
+func (v *view) queryDelay() time.Duration {
+	return min(time.Duration(len(v.ids)/5)*tickPause*2, 2*time.Second)
 }
 
 func (ss *streams) flushUrgent() {
@@ -127,6 +127,8 @@ func (p *publisher) runStream(ctx context.Context, id fsm.GatewayID, s *stream) 
 			return err
 		case m.kind == kindWelcome:
 			p.inbox.post(input{task: func() { s.out, s.stale = out, true }})
+		case m.kind == kindMarker: // the inbox puts the echo behind the sessions that have begun
+			p.inbox.post(input{task: func() { out.send(message{kind: kindEcho, number: m.number}) }})
 		case m.kind == kindYield:
 			p.yieldSession(&m.record)
 		case p.presence != nil:

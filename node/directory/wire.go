@@ -30,7 +30,8 @@ const (
 	kindEnded    kind = 6 // the session has ended, and its holder waits for offline_after
 	kindReported kind = 7 // the offline event waits for the receiver
 	kindDrop     kind = 8
-	kindQuery    kind = 9 // may the device of this ended session be reported offline?
+	kindQuery    kind = 9  // may the device of this ended session be reported offline?
+	kindEcho     kind = 10 // answers kindMarker
 )
 
 // Messages from an owner to a holder.
@@ -44,6 +45,7 @@ const (
 	kindOlder      kind = 38 // answers a query: it still has an older one
 	kindUnknown    kind = 39 // answers a query: the owner has no such entry
 	kindReset      kind = 40 // a crash may have destroyed the offline events of devices that were at the holder
+	kindMarker     kind = 41 // the number of a round, see barrier
 )
 
 // maxMessage bounds the body of a message, in bytes.
@@ -58,7 +60,9 @@ type message struct {
 	record
 }
 
-func (k kind) hasNumber() bool { return k == kindHello || k == kindSynced || k == kindClock }
+func (k kind) hasNumber() bool {
+	return k == kindHello || k == kindSynced || k == kindClock || k == kindMarker || k == kindEcho
+}
 func (k kind) hasRecord() bool { return k == kindPut || k == kindYield || k == kindAnnounce }
 func (k kind) hasSession() bool {
 	return k.hasRecord() || k >= kindEnded && k <= kindQuery || k >= kindGone && k <= kindUnknown
