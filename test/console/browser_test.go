@@ -190,20 +190,6 @@ func finder(name string) string {
 	return fmt.Sprintf(find, quoted)
 }
 
-// clicks waits for an element with this name, until nothing covers it, and clicks on it.
-func (b *browser) clicks(name string) {
-	b.t.Helper()
-	var at []float64
-	if err := b.eventually(name, func() (bool, string) {
-		var err error
-		at, err = chromedp.Run(b.ctx, chromedp.Evaluate[[]float64](`(e => { if (!e || e.disabled) return null; e.scrollIntoView({block: 'center'}); const r = e.getBoundingClientRect(), x = r.x + Math.min(r.width / 2, 40), y = r.y + r.height / 2; return e.contains(document.elementFromPoint(x, y)) ? [x, y] : null })(`+finder(name)+`)`))
-		return err == nil && len(at) == 2, fmt.Sprintf("%v\n%s", err, b.text())
-	}); err != nil {
-		b.t.Fatal(err)
-	}
-	b.do("click "+name, chromedp.MouseClickXY(at[0], at[1]))
-}
-
 // types writes into the field with this label, in place of what is there.
 func (b *browser) types(label, text string) {
 	b.t.Helper()

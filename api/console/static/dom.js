@@ -56,6 +56,16 @@ for (const end of ['pointerup', 'pointercancel', 'keyup']) {
   addEventListener(end, () => setTimeout(() => { for (const [element, children] of [...waiting]) replace(element, ...children) }))
 }
 
+// News above a pressed button can push it away from the pointer. The button still gets its click, unless the person moves the pointer.
+addEventListener('pointerdown', down => {
+  const pressed = down.target instanceof Element && down.target.closest('button')
+  if (!pressed || pressed.hasPointerCapture(down.pointerId)) return // a drag handle keeps its pointer
+  pressed.setPointerCapture(down.pointerId)
+  pressed.onpointermove = move => {
+    if (Math.hypot(move.clientX - down.clientX, move.clientY - down.clientY) > 4) pressed.releasePointerCapture(move.pointerId)
+  }
+})
+
 // namesake finds the element below root that took the place of another one with the same name.
 export const namesake = (root, one) => alike(root, one).find(e => name(e) === name(one))
 const alike = (element, one) => [...element.querySelectorAll(one.tagName)]
