@@ -229,6 +229,9 @@ func (a *app) printPlan(ctx context.Context, cl *client.Client, verb string, spe
 		room = number(*p.Room) + " devices"
 	}
 	duration, begins, waits := shortTime(time.Duration(p.Seconds)*time.Second), "", time.Duration(0)
+	if p.Connected > 0 { // the move waits for devices to connect again
+		duration += " or more"
+	}
 	for _, w := range spec.Waves {
 		waits += time.Duration(w.Wait) * time.Second
 	}
