@@ -211,7 +211,8 @@ func (p *pendingConn) explainFailure(outcome string) {
 		p.g.brokers.Names.Demote(u.node.Address, u.resolved)
 	}
 	sent := u.sent && u.connected
-	found, unknown := p.g.health.RecordCause(u.node.ID, p.identifyDevice(), outcome, sent, func() cause.Cause {
+	device, sender := p.identifyDevice(), p.identifySender()
+	found, unknown := p.g.health.RecordCause(u.node.ID, device, sender, outcome, sent, func() cause.Cause {
 		return cause.Node(u.failureError(outcome), u.describeLink(cluster))
 	})
 	if unknown {

@@ -107,6 +107,25 @@ func TestClosedIsLoggedWhenItRepeats(t *testing.T) {
 	}
 }
 
+func TestChangingClientIDsMarkNoNode(t *testing.T) {
+	w, b, _ := oneNode(t, func(*fsm.ClusterSpec) {})
+	b.setScript(func(*brokerConn) {})
+	for i := range 3 * health.MaxDoubts {
+		expectClosed(t, w.connect(packet3(fmt.Sprint("random-", i)), nil))
+	}
+	if f := w.gw.Monitor().Failures(); len(f) > 0 {
+		t.Errorf("one new device marks %+v", f)
+	}
+	for i := range health.MaxDoubts {
+		key := fmt.Sprint("known-", i)
+		w.Write(&fsm.PutDevices{Changes: []fsm.DeviceChange{{Key: fsm.DeviceKey(key), Cluster: new(fsm.ClusterName("west"))}}})
+		expectClosed(t, w.connect(packet3(key), nil))
+	}
+	if f := w.gw.Monitor().Failures(); len(f) != 1 {
+		t.Errorf("several known devices mark %+v", f)
+	}
+}
+
 // TestNodeFailureKnowsTheSpec looks at causes that depend on how the gateway connects.
 func TestNodeFailureKnowsTheSpec(t *testing.T) {
 	t.Parallel()

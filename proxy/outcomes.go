@@ -53,6 +53,15 @@ func identifyDevice(key fsm.DeviceKey, clientID string, from netip.AddrPort) uin
 
 func (p *pendingConn) identifyDevice() uint64 { return identifyDevice(p.key, p.clientID, p.remote) }
 
+// identifySender knows a new device by its address, because it may invent a client identifier for each attempt. In a
+// cluster without records, every device would look new.
+func (p *pendingConn) identifySender() uint64 {
+	if c := p.decision.Cluster; p.known || c != nil && c.Spec.NotSticky {
+		return p.identifyDevice()
+	}
+	return identifyDevice("", "", p.remote)
+}
+
 // reportRefusal tells the monitor of a device that its cluster did not serve. Blocks, rules and limits do not count.
 func (p *pendingConn) reportRefusal(res result) {
 	switch res {

@@ -122,7 +122,7 @@ func (w *world) noteDevices(from, to int, o health.Outcome, known bool) {
 }
 
 func (w *world) failDevice(device uint64, r cause.Reason) {
-	w.trackers[1].RecordCause(w.node, device, "any", r != cause.Refused, func() cause.Cause { return cause.Cause{Reason: r} })
+	w.trackers[1].RecordCause(w.node, device, device, "any", r != cause.Refused, func() cause.Cause { return cause.Cause{Reason: r} })
 }
 
 // expectState looks after the 30 s that an alarm may take, and returns the alarm's text.

@@ -33,6 +33,7 @@ type nodeCause struct {
 	over        bool      // the node has served a device since
 	inARow      int       // failures without a success
 	devices     deviceSet // that failed since the last success
+	senders     deviceSet // the same, but a device that changes its key counts once
 	maybeDevice bool      // the cause may lie with the device
 	logged      cause.Reason
 	loggedAt    time.Time
@@ -40,9 +41,10 @@ type nodeCause struct {
 
 // RecordCause keeps why an attempt failed. describe is called only if the cause may be another one than at the last
 // failure. It reports whether to log it: once for each cause, and one that may lie with the device only when
-// several devices have failed. sent is whether the node had the device's CONNECT.
+// several devices have failed. sent is whether the node had the device's CONNECT. sender is the same for all keys that
+// may belong to one device.
 func (h *Tracker) RecordCause(
-	id fsm.NodeID, device uint64, outcome string, sent bool, describe func() cause.Cause,
+	id fsm.NodeID, device, sender uint64, outcome string, sent bool, describe func() cause.Cause,
 ) (cause.Cause, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -53,7 +55,7 @@ func (h *Tracker) RecordCause(
 		h.causes[id] = c
 	}
 	if c.over {
-		c.over, c.inARow, c.devices = false, 0, nil
+		c.over, c.inARow, c.devices, c.senders = false, 0, nil, nil
 		h.standing++
 		h.updateCounts()
 	}
@@ -63,6 +65,7 @@ func (h *Tracker) RecordCause(
 	c.Node, c.At = id, now
 	c.inARow++
 	c.devices.addDevice(device)
+	c.senders.addDevice(sender)
 	c.maybeDevice = sent && c.Cause.Reason != cause.NeedsTLS && c.Cause.Reason != cause.WantsCertificate
 	if c.maybeDevice && !c.devices.isFull() || c.logged == c.Cause.Reason && now.Sub(c.loggedAt) < causeRepeat {
 		return cause.Cause{}, false
@@ -86,7 +89,7 @@ func (h *Tracker) failsSeveralDevices(id fsm.NodeID) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	c := h.causes[id]
-	return c != nil && !c.over && c.devices.isFull()
+	return c != nil && !c.over && c.senders.isFull()
 }
 
 // markRecovered notes that a node has served a device. The caller holds h.mu.

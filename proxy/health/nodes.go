@@ -210,7 +210,7 @@ func (p *nodeProber) listFailures() (out []NodeFailure) {
 		stands := !n.answeredSince(c.At)
 		if c.maybeDevice {
 			stands = n.vote != Answers && n.vote != NoVote ||
-				c.devices.isFull() && time.Since(c.At) < devicesOutweighProbe
+				c.senders.isFull() && time.Since(c.At) < devicesOutweighProbe
 		}
 		if stands {
 			out = append(out, c.NodeFailure)
