@@ -137,7 +137,11 @@ func findProgram(name string) (string, error) {
 
 // untilUp waits until probe succeeds and fails at once when the program ends.
 func (p *Process) untilUp(ctx context.Context, what string, probe func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	return p.untilUpWithin(ctx, 20*time.Second, what, probe)
+}
+
+func (p *Process) untilUpWithin(ctx context.Context, limit time.Duration, what string, probe func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var ended error
 	err := Eventually(ctx, what, func() (bool, string) {
