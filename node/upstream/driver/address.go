@@ -41,6 +41,11 @@ func NodeAddress(spec fsm.ClusterSpec, managementHost string, name fsm.NodeName)
 	return net.JoinHostPort(host, strconv.Itoa(int(spec.Port))), ""
 }
 
+// IsNodeAddress reports whether a broker node can have this address. See [Guard] for those that it cannot.
+func IsNodeAddress(a netip.Addr) bool {
+	return a.IsValid() && a.Zone() == "" && !neverAllowed(a.Unmap())
+}
+
 // isHostName reports whether s can be a host name: 1–253 bytes of labels of letters, digits, '-' and '_'. Underscores
 // are not allowed by RFC 1123 and common in container networks.
 func isHostName(s string) bool {

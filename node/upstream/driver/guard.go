@@ -124,12 +124,9 @@ func (g *Guard) DialContext(ctx context.Context, network, address string) (net.C
 	}
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	addrs, err := g.allowedAddresses(ctx, network, address)
-	switch {
-	case err != nil:
-		return nil, &Error{Class: ClassUnreachable, Detail: dialDetail(err)}
-	case len(addrs) == 0:
-		return nil, &Error{Class: ClassRefusedAddress, Detail: "the address is not allowed by upstream.allow", cause: errRefused}
+	addrs, err := g.resolveAllowed(ctx, network, address)
+	if err != nil {
+		return nil, err
 	}
 	conn, err := dial.Dialer(new(net.Dialer).DialContext).First(ctx, addrs)
 	if err == nil {
@@ -144,6 +141,36 @@ func (g *Guard) DialContext(ctx context.Context, network, address string) (net.C
 		})
 	}
 	return nil, failure
+}
+
+// Resolver returns a resolver that asks the DNS server at host:port, or the system's servers if that is empty. It
+// fails rather than return a part of the records.
+func (g *Guard) Resolver(ctx context.Context, server string) (*net.Resolver, error) {
+	r := &net.Resolver{StrictErrors: true}
+	if server == "" {
+		return r, nil
+	}
+	addrs, err := g.resolveAllowed(ctx, "tcp", server)
+	if err != nil {
+		return nil, err
+	}
+	r.PreferGo = true
+	r.Dial = func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, addrs[0].String())
+	}
+	return r, nil
+}
+
+// resolveAllowed returns at least one address, or an *Error.
+func (g *Guard) resolveAllowed(ctx context.Context, network, address string) ([]netip.AddrPort, error) {
+	addrs, err := g.allowedAddresses(ctx, network, address)
+	switch {
+	case err != nil:
+		return nil, &Error{Class: ClassUnreachable, Detail: dialDetail(err)}
+	case len(addrs) == 0:
+		return nil, &Error{Class: ClassRefusedAddress, Detail: "the address is not allowed by upstream.allow", cause: errRefused}
+	}
+	return addrs, nil
 }
 
 // allowedAddresses resolves host:port and drops the addresses that must not be dialed.

@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptrace"
@@ -22,12 +23,21 @@ const (
 	HTTPTimeout   = 5 * time.Second // of one request, answer included
 	MaxBodyBytes  = 1 << 20         // of one answer
 	maxHeaderSize = 64 << 10
+	listTimeout   = time.Minute // of a list of clients
+	maxListBytes  = 64 << 20
 )
+
+// limits bound one request.
+type limits struct {
+	timeout time.Duration
+	bytes   int64
+}
 
 // HTTPClient talks to management APIs: through the guard, without redirects, without the proxy settings of the
 // environment, cookies or compression, with a bound on time and size.
 type HTTPClient struct {
-	guard *Guard
+	guard       *Guard
+	unreachable unreachableServers
 
 	mu   sync.Mutex // guards byCA
 	byCA map[string]*caClient
@@ -44,10 +54,12 @@ func NewHTTPClient(g *Guard) *HTTPClient {
 	return &HTTPClient{guard: g, byCA: map[string]*caClient{}}
 }
 
+// Guard returns the guard, for a driver that does not use HTTP.
+func (h *HTTPClient) Guard() *Guard { return h.guard }
+
 // clientTrusting returns a client that verifies servers with roots; nil means the system's.
 func clientTrusting(g *Guard, roots *x509.CertPool) *http.Client {
 	return &http.Client{
-		Timeout: HTTPTimeout,
 		Transport: &http.Transport{
 			TLSClientConfig:        &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12},
 			DialContext:            g.DialContext,
@@ -55,8 +67,8 @@ func clientTrusting(g *Guard, roots *x509.CertPool) *http.Client {
 			DisableCompression:     true,
 			MaxResponseHeaderBytes: maxHeaderSize,
 			TLSHandshakeTimeout:    HTTPTimeout,
-			MaxIdleConnsPerHost:    2,
-			MaxIdleConns:           256,
+			MaxIdleConnsPerHost:    64,
+			MaxIdleConns:           1024,
 			IdleConnTimeout:        time.Minute,
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
@@ -110,6 +122,14 @@ type Response struct {
 
 // Do sends a request with the management credential and CA of the spec. body is JSON, nil for none.
 func (h *HTTPClient) Do(ctx context.Context, spec *fsm.ClusterSpec, method, url string, body []byte) (Response, error) {
+	return h.sendRequest(ctx, spec, method, url, body, limits{HTTPTimeout, MaxBodyBytes})
+}
+
+func (h *HTTPClient) sendRequest(
+	ctx context.Context, spec *fsm.ClusterSpec, method, url string, body []byte, most limits,
+) (Response, error) {
+	ctx, cancel := context.WithTimeout(ctx, most.timeout)
+	defer cancel()
 	cred, err := ReadCredential(spec.Credential)
 	if err != nil {
 		return Response{}, err
@@ -133,16 +153,19 @@ func (h *HTTPClient) Do(ctx context.Context, spec *fsm.ClusterSpec, method, url 
 		req.SetBasicAuth(cred.Key, cred.Secret)
 	}
 	res, err := client.Do(req)
+	if !errors.Is(err, context.Canceled) {
+		h.unreachable.noteAttempt(req.URL.Host, got.Load())
+	}
 	if err != nil {
 		return Response{Reached: got.Load()}, requestError(err)
 	}
 	defer res.Body.Close()
-	body, err = io.ReadAll(io.LimitReader(res.Body, MaxBodyBytes+1))
+	body, err = io.ReadAll(io.LimitReader(res.Body, most.bytes+1))
 	switch {
 	case err != nil:
 		return Response{Reached: true}, requestError(err)
-	case len(body) > MaxBodyBytes:
-		return Response{Reached: true}, BadAnswer("the answer is over 1 MiB")
+	case int64(len(body)) > most.bytes:
+		return Response{Reached: true}, BadAnswer(fmt.Sprintf("the answer is over %d MiB", most.bytes>>20))
 	}
 	return Response{Status: res.StatusCode, Body: body, Reached: true}, nil
 }

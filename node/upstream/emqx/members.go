@@ -9,9 +9,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
-	"sync"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
@@ -36,31 +34,13 @@ func (d restAPI) sendRequest(ctx context.Context, raw, method, path string, body
 	return d.http.Do(ctx, &d.spec, method, base.String(), body)
 }
 
-// Members reads GET /nodes. A running node answers for the whole cluster, so the first list counts. If it lacks a
-// stored node, the remaining URLs are asked too.
-func (d restAPI) Members(ctx context.Context, stored []fsm.Node) (members []driver.Member, err error) {
-	err = driver.TryURLs(ctx, d.spec.ManagementURLs, func(i int, raw string) (err error) {
-		if members, err = d.listNodes(ctx, raw); err != nil {
-			return err
-		}
-		if others := d.spec.ManagementURLs[i+1:]; len(others) > 0 && lacksStoredNode(members, stored) {
-			members = mergeAnswers(append([][]driver.Member{members}, d.listNodesAtAll(ctx, others)...), stored)
-		}
+// Members reads GET /nodes.
+func (d restAPI) Members(ctx context.Context, stored []fsm.Node) ([]driver.Member, error) {
+	members, raw, err := driver.Discovery{Spec: &d.spec, ListNodes: d.listNodes}.FindMembers(ctx, stored)
+	if err == nil {
 		d.markEvacuating(ctx, raw, members, stored)
-		return nil
-	})
-	return members, err
-}
-
-// listNodesAtAll asks several URLs at the same time and returns the good answers in the order of the URLs.
-func (d restAPI) listNodesAtAll(ctx context.Context, urls []string) [][]driver.Member {
-	answers := make([][]driver.Member, len(urls))
-	var wg sync.WaitGroup
-	for i, raw := range urls {
-		wg.Go(func() { answers[i], _ = d.listNodes(ctx, raw) })
 	}
-	wg.Wait()
-	return slices.DeleteFunc(answers, func(a []driver.Member) bool { return a == nil })
+	return members, err
 }
 
 func (d restAPI) listNodes(ctx context.Context, raw string) ([]driver.Member, error) {
@@ -68,8 +48,7 @@ func (d restAPI) listNodes(ctx context.Context, raw string) ([]driver.Member, er
 	if err = cmp.Or(err, a.Err()); err != nil {
 		return nil, err
 	}
-	base, _ := parseBaseURL(raw) // sendRequest has parsed it
-	return parseNodes(a.Body, d.spec, base)
+	return decodeNodes(a.Body)
 }
 
 // parseBaseURL returns the root of the REST API: the URL itself, or with /api/v5 when it has no path.
@@ -85,38 +64,19 @@ func parseBaseURL(raw string) (*url.URL, error) {
 	return u, nil
 }
 
-// parseNodes reads the array of GET /nodes. Keys but "node" are optional and unknown ones ignored, since a stopped
-// member carries only its name, status and role. Of entries with the same name the first counts.
-func parseNodes(body []byte, spec fsm.ClusterSpec, base *url.URL) ([]driver.Member, error) {
+// decodeNodes reads the array of GET /nodes. Keys but "node" are optional and unknown ones ignored, since a stopped
+// member carries only its name, status and role.
+func decodeNodes(body []byte) ([]driver.Member, error) {
 	var list []map[string]json.RawMessage
 	if err := json.Unmarshal(body, &list); err != nil || list == nil {
 		return nil, driver.BadAnswer("the answer is not a JSON array of nodes")
 	}
-	if len(list) > fsm.MaxClusterNodes {
-		return nil, driver.BadAnswer("the answer lists more nodes than a cluster may have")
+	members := make([]driver.Member, len(list))
+	for i, entry := range list {
+		members[i] = driver.Member{State: nodeState(entry), Replicant: string(entry["role"]) == `"replicant"`}
+		_ = json.Unmarshal(entry["node"], &members[i].Name) // the caller reports an entry without a name
 	}
-	seen := make(map[fsm.NodeName]bool, len(list))
-	var out []driver.Member
-	usable := false
-	for _, entry := range list {
-		var name fsm.NodeName
-		if json.Unmarshal(entry["node"], &name) != nil || name == "" {
-			out = append(out, driver.Member{Problem: "an entry without a node name"})
-			continue
-		}
-		if seen[name] {
-			continue
-		}
-		seen[name] = true
-		m := driver.Member{Name: name, State: nodeState(entry), Replicant: string(entry["role"]) == `"replicant"`}
-		m.Address, m.Problem = driver.NodeAddress(spec, base.Hostname(), name)
-		usable = usable || m.Problem == ""
-		out = append(out, m)
-	}
-	if !usable {
-		return nil, driver.BadAnswer("the answer lists no usable node")
-	}
-	return out, nil
+	return members, nil
 }
 
 // nodeState normalises a node's status: "running" in any case (5.0.0–5.0.4 write "Running") or true is up, "stopped" or

@@ -1,6 +1,7 @@
 package emqx
 
 import (
+	"net/url"
 	"strings"
 	"testing"
 
@@ -92,4 +93,13 @@ func TestEMQXBase(t *testing.T) {
 	if _, err := parseBaseURL("http://"); err == nil {
 		t.Error("a URL without a host is taken")
 	}
+}
+
+// parseNodes does with an answer what discovery does.
+func parseNodes(body []byte, spec fsm.ClusterSpec, base *url.URL) ([]driver.Member, error) {
+	listed, err := decodeNodes(body)
+	if err != nil {
+		return nil, err
+	}
+	return driver.AddressMembers(spec, base.Hostname(), listed)
 }

@@ -1,11 +1,10 @@
-package emqx
+package driver
 
 import (
 	"strings"
 	"testing"
 
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
 func TestAgree(t *testing.T) {
@@ -24,7 +23,7 @@ func TestAgree(t *testing.T) {
 		{"a stopped node is no common one", "a/up b/up c/up d/up", []string{"a/up b/down", "c/up d/up b/down"}, "c/up d/up b/down"},
 		{"all agree that one is gone", "a/up b/up c/up", []string{"a/up b/up", "a/up b/up"}, "a/up b/up"},
 	} {
-		var answers [][]driver.Member
+		var answers [][]Member
 		for _, a := range tt.answers {
 			answers = append(answers, listed(a))
 		}
@@ -49,9 +48,9 @@ func stored(words string) (nodes []fsm.Node) {
 }
 
 // listed builds an answer from the same words.
-func listed(words string) (members []driver.Member) {
+func listed(words string) (members []Member) {
 	for _, n := range stored(words) {
-		members = append(members, driver.Member{Name: n.Name, State: n.State})
+		members = append(members, Member{Name: n.Name, State: n.State})
 	}
 	return members
 }

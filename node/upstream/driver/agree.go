@@ -1,16 +1,15 @@
-package emqx
+package driver
 
 import (
 	"cmp"
 	"slices"
 
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
 // lacksStoredNode reports whether a stored node is missing from an answer.
-func lacksStoredNode(answer []driver.Member, stored []fsm.Node) bool {
-	return slices.ContainsFunc(stored, func(n fsm.Node) bool { return !driver.HasMember(answer, n.Name) })
+func lacksStoredNode(answer []Member, stored []fsm.Node) bool {
+	return slices.ContainsFunc(stored, func(n fsm.Node) bool { return !HasMember(answer, n.Name) })
 }
 
 // mergeAnswers makes one member list of what several nodes of a cluster answered. They may disagree for two reasons:
@@ -19,12 +18,12 @@ func lacksStoredNode(answer []driver.Member, stored []fsm.Node) bool {
 //     running nodes, first among the stored ones, then among all. If both are equal, the earlier answer counts.
 //   - A node leaves out another one that did not reply to it in time. So members that the chosen answer lacks are taken from the
 //     others on its side, which are those that list one of the same running nodes.
-func mergeAnswers(answers [][]driver.Member, stored []fsm.Node) []driver.Member {
+func mergeAnswers(answers [][]Member, stored []fsm.Node) []Member {
 	known := make(map[fsm.NodeName]bool, len(stored))
 	for _, n := range stored {
 		known[n.Name] = true
 	}
-	chosen := slices.MaxFunc(answers, func(a, b []driver.Member) int { // the first of equal ones
+	chosen := slices.MaxFunc(answers, func(a, b []Member) int { // the first of equal ones
 		knownA, allA := countRunning(a, known)
 		knownB, allB := countRunning(b, known)
 		return cmp.Or(cmp.Compare(knownA, knownB), cmp.Compare(allA, allB))
@@ -35,7 +34,7 @@ func mergeAnswers(answers [][]driver.Member, stored []fsm.Node) []driver.Member 
 			continue
 		}
 		for _, m := range a {
-			if !driver.HasMember(out, m.Name) {
+			if !HasMember(out, m.Name) {
 				out = append(out, m)
 			}
 		}
@@ -44,7 +43,7 @@ func mergeAnswers(answers [][]driver.Member, stored []fsm.Node) []driver.Member 
 }
 
 // countRunning counts the running nodes of an answer: those that are known, and all.
-func countRunning(answer []driver.Member, known map[fsm.NodeName]bool) (stored, all int) {
+func countRunning(answer []Member, known map[fsm.NodeName]bool) (stored, all int) {
 	for _, m := range answer {
 		if m.State != fsm.NodeUp {
 			continue
@@ -58,8 +57,8 @@ func countRunning(answer []driver.Member, known map[fsm.NodeName]bool) (stored, 
 }
 
 // sameSide reports whether two answers list a common running node.
-func sameSide(a, b []driver.Member) bool {
-	return slices.ContainsFunc(a, func(m driver.Member) bool {
-		return m.State == fsm.NodeUp && slices.ContainsFunc(b, func(n driver.Member) bool { return n.Name == m.Name && n.State == fsm.NodeUp })
+func sameSide(a, b []Member) bool {
+	return slices.ContainsFunc(a, func(m Member) bool {
+		return m.State == fsm.NodeUp && slices.ContainsFunc(b, func(n Member) bool { return n.Name == m.Name && n.State == fsm.NodeUp })
 	})
 }
