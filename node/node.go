@@ -17,6 +17,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/directory"
 	"github.com/turnout-mqtt/turnout/node/filewatch"
 	"github.com/turnout-mqtt/turnout/node/fleet"
+	"github.com/turnout-mqtt/turnout/node/locate"
 	"github.com/turnout-mqtt/turnout/node/moves"
 	"github.com/turnout-mqtt/turnout/node/outage"
 	"github.com/turnout-mqtt/turnout/node/peer"
@@ -51,6 +52,7 @@ type Node struct {
 	fleet     *fleet.Fleet
 	takeover  *fleet.Takeover
 	directory *directory.Directory
+	router    *locate.Router
 	webhook   *webhook.Webhook
 	registry  *registry.Registry
 	devices   entrance
@@ -90,6 +92,8 @@ func New(c Config, o Options) (*Node, error) {
 	for name, call := range n.directory.Calls() {
 		calls[name] = call
 	}
+	strays := locate.NewStrays(n.tables)
+	calls[locate.CallName] = strays.Answer
 	var err error
 	if n.identity, err = newIdentityAlarm(o.Registerer); err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
@@ -154,6 +158,7 @@ func New(c Config, o Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	n.connectRouter(strays)
 	n.fleet.TellMonitor(n.gateway.Monitor())
 	n.fleet.TellPulses(n.gateway.Pulses)
 	n.serveDevicesWith(n.gateway)
@@ -193,6 +198,7 @@ func (n *Node) Open(ctx context.Context) error {
 	duties, cancel := context.WithCancel(context.Background())
 	n.duties = cancel
 	n.startDirectory(duties)
+	n.wg.Go(func() { n.runRouter(duties) })
 	if err := n.gateway.Open(ctx); err != nil {
 		return err
 	}

@@ -31,6 +31,8 @@ type Table struct {
 	// NoteLeft is called once for each session, as soon as its device is no longer connected. It returns the reason
 	// for the Watcher. It may be nil.
 	NoteLeft func(*Session, relay.Stats, *Ending) string
+	// NoteAdopted is called on the loop of each new session, once the table lists it. It may be nil.
+	NoteAdopted func(*Session)
 
 	watcher   atomic.Pointer[Watcher]
 	ended     func(*Session, relay.Stats, *Ending)
@@ -98,6 +100,9 @@ func (t *Table) Adopt(info Info, pair relay.Pair) *Session {
 	t.total.Add(1)
 	t.connected.Add(1)
 	defer t.tellWatcher(s, "") // after the unlock
+	if t.NoteAdopted != nil {
+		defer t.NoteAdopted(s)
+	}
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	sh.lastID++

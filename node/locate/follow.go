@@ -1,0 +1,110 @@
+package locate
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+const (
+	// lease is how long a filter counts after an answer, and how long a poll may take.
+	lease     = 3 * pollWait
+	pollPause = time.Millisecond // lets the strays of a storm share an answer
+	failPause = 200 * time.Millisecond
+	// mournTime is how long the strays of a lost gateway stay uncertain. It may only be cut off.
+	mournTime = time.Minute
+)
+
+// follower has the filter of one gateway. Router.mu guards it.
+type follower struct {
+	filter filter
+	heard  time.Time
+	silent bool // the last poll failed
+	lost   bool // and gossip misses the gateway too
+}
+
+// survey is what the filters say about one key.
+type survey struct {
+	doubted  []fsm.GatewayID // may have a stray
+	vouching int             // gateways that have none
+	blind    bool            // a gateway that cannot be asked may have one, or the local tables lag
+}
+
+// surveyFilters looks a key up in the filters of all gateways, and begins to follow those that are new. With all, each
+// gateway that can be asked is doubted.
+func (r *Router) surveyFilters(rec *record, all bool) (s survey) {
+	roster, self, now := r.Tables.Topology().Gateways, r.Network.ID(), time.Now()
+	ownVouches := r.Strays.vouchesFor(rec) // not the copy, which lags
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.used = now
+	for i := range roster {
+		id := roster[i].ID
+		f := r.followers[id]
+		if f == nil {
+			f = r.startFollower(id)
+		}
+		switch {
+		case id != self && f.silent:
+			s.blind = s.blind || !f.lost || f.filter.contains(rec.bucket) && now.Sub(f.heard) < mournTime
+		case !all && (id == self && ownVouches || id != self && now.Sub(f.heard) < lease && f.filter.vouchesFor(rec)):
+			s.vouching++
+		default:
+			s.doubted, s.blind = append(s.doubted, id), s.blind || f.filter.index > rec.index
+		}
+	}
+	s.blind = s.blind || len(roster) == 0 || 2*(len(s.doubted)+s.vouching) < len(roster)
+	return s
+}
+
+// startFollower needs r.mu.
+func (r *Router) startFollower(id fsm.GatewayID) *follower {
+	f := &follower{}
+	if r.life.Err() == nil {
+		r.followers[id] = f
+		r.running.Go(func() { r.followGateway(id, f) })
+	}
+	return f
+}
+
+// followGateway polls until the router is closed or idle, or the gateway has left the roster. It alone writes to f.
+func (r *Router) followGateway(id fsm.GatewayID, f *follower) {
+	for wait := time.Duration(0); pause(r.life, wait); {
+		ctx, cancel := context.WithTimeout(r.life, lease)
+		answer, err := r.Network.Ask(ctx, id, CallName, encodeHead(f.filter.generation, uint64(len(f.filter.buckets))))
+		cancel()
+		if wait = pollPause; err != nil {
+			wait = failPause
+		}
+		if errors.Is(err, fsm.ErrUnsupported) { // an older release has no filter, so it is asked for each message
+			answer, err = encodeHead(0, 0), nil
+		}
+		alive := r.Network.Alive(id)
+		_, member := r.Tables.Topology().Gateway(id)
+		r.mu.Lock()
+		if f.silent, f.lost = err != nil || len(answer) < headBytes, !alive; !f.silent {
+			f.takeAnswer(answer)
+		}
+		done := !member || time.Since(r.used) > idleTime
+		if done {
+			delete(r.followers, id)
+		}
+		r.mu.Unlock()
+		if done {
+			return
+		}
+	}
+}
+
+func (f *follower) takeAnswer(answer []byte) {
+	if generation := binary.BigEndian.Uint64(answer); generation != f.filter.generation {
+		f.filter = filter{generation: generation, index: binary.BigEndian.Uint64(answer[8:])}
+	}
+	for b := answer[headBytes:]; len(b) >= 2; b = b[2:] {
+		f.filter.addBucket(binary.BigEndian.Uint16(b))
+	}
+	f.heard = time.Now()
+}
