@@ -37,6 +37,8 @@ func (in *checkClusterInput) Resolve(ctx huma.Context) []error {
 func (a *API) checkCluster(ctx context.Context, in *checkClusterInput) (*answer[client.ClusterCheck], error) {
 	index := a.tables.Index()
 	name, revision := fsm.ClusterName(in.Cluster), knownRevision[client.ClusterSpec](ctx, in.RevisionParams)
+	driver, guessed := a.chooseDriver(ctx, name, in.Body, revision)
+	in.Body.Driver = driver
 	cmd := fsm.PutCluster{Name: name, Spec: mergeSpec(a.tables.Topology(), name, in.Body, revision)}
 	if err := cmd.Validate(); err != nil {
 		return nil, err
@@ -45,10 +47,13 @@ func (a *API) checkCluster(ctx context.Context, in *checkClusterInput) (*answer[
 	if len(found) == 0 && a.checker != nil {
 		found = a.checker.CheckCluster(ctx, cmd.Spec)
 	}
+	if guessed && len(found) > 0 && !slices.ContainsFunc(found, func(f client.ClusterFinding) bool { return f.Wrong }) {
+		found = append(found, client.ClusterFinding{Location: "body.driver", Message: guessedDriver})
+	}
 	if found == nil {
 		found = []client.ClusterFinding{}
 	}
-	return list(index, client.ClusterCheck{Findings: found}), nil
+	return list(index, client.ClusterCheck{Driver: driver, Findings: found}), nil
 }
 
 // ownURLs finds management URLs that lead to the admin API of a gateway. People mistake one for the other.

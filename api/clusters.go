@@ -54,12 +54,18 @@ func (a *API) putCluster(ctx context.Context, in *putClusterInput) (*answer[clie
 		return nil, p
 	}
 	name, revision := fsm.ClusterName(in.Cluster), knownRevision[client.ClusterSpec](ctx, in.RevisionParams)
-	return a.writeMerged(ctx, mergedWrite{
+	in.Body.Driver, _ = a.chooseDriver(ctx, name, in.Body, revision)
+	warning := warnOfCertificate(a.tables.Topology().Cluster(name), in.Body.TLS)
+	out, err := a.writeMerged(ctx, mergedWrite{
 		version: func(topo *fsm.Topology) uint64 { return clusterVersion(topo, name) },
 		command: func(topo *fsm.Topology, ifVersion *uint64) fsm.Command {
 			return &fsm.PutCluster{Name: name, Spec: mergeSpec(topo, name, in.Body, revision), IfVersion: ifVersion}
 		},
 	}, in.WriteParams, want)
+	if err == nil {
+		out.Body.Warning = warning
+	}
+	return out, err
 }
 
 // clusterVersion returns 0 for a cluster that does not exist.
@@ -159,7 +165,7 @@ func specFrom(in *client.ClusterSpec) fsm.ClusterSpec {
 		setTo(&s.Channel.MaxBytes, c.MaxBytes)
 	}
 	if t := in.TLS; t != nil {
-		s.TLS = &fsm.UpstreamTLS{ServerName: t.ServerName, CA: t.CA, Insecure: t.Insecure}
+		s.TLS = &fsm.UpstreamTLS{ServerName: t.ServerName, CA: t.CA, Insecure: t.Insecure, Cert: t.Cert, Key: t.Key}
 	}
 	s.ProxyProtocol, s.ConnectsPerSecond, s.NodeConnectsPerSecond = in.ProxyProtocol, in.ConnectsPerSecond, in.NodeConnectsPerSecond
 	s.NotSticky = in.Sticky != nil && !*in.Sticky
@@ -196,7 +202,7 @@ func specJSON(s *fsm.ClusterSpec) client.ClusterSpec {
 		}
 	}
 	if t := s.TLS; t != nil {
-		out.TLS = &client.UpstreamTLS{ServerName: t.ServerName, CA: t.CA, Insecure: t.Insecure}
+		out.TLS = &client.UpstreamTLS{ServerName: t.ServerName, CA: t.CA, Insecure: t.Insecure, Cert: t.Cert, Key: t.Key}
 	}
 	return out
 }

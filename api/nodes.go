@@ -67,7 +67,7 @@ func (a *API) patchNode(ctx context.Context, in *patchNodeInput) (*answer[client
 	if p != nil {
 		return nil, p
 	}
-	_, n, p := a.node(&in.NodePath)
+	c, n, p := a.node(&in.NodePath)
 	if p != nil {
 		return nil, p
 	}
@@ -77,7 +77,11 @@ func (a *API) patchNode(ctx context.Context, in *patchNodeInput) (*answer[client
 	} else if want == nil {
 		cmd.IfVersion = &n.Version // the drain must not end or begin meanwhile
 	}
-	return a.write(ctx, cmd, in.WriteParams, n.Version, want != nil)
+	out, err := a.write(ctx, cmd, in.WriteParams, n.Version, want != nil)
+	if err == nil && cmd.Draining {
+		out.Body.Warning = warnOfStopping(c)
+	}
+	return out, err
 }
 
 type deleteNodeInput struct {
@@ -129,6 +133,7 @@ func (a *API) node(in *NodePath) (*fsm.Cluster, fsm.Node, *problem) {
 func (a *API) nodeJSON(c *fsm.Cluster, n fsm.Node) client.Node {
 	out := client.Node{
 		Name: string(n.Name), ID: uint32(n.ID), Address: n.Address, State: n.State.String(), Draining: n.Draining, Version: n.Version,
+		StopWarning: warnOfStopping(c),
 	}
 	if n.Closes() {
 		out.Close = &client.CloseOrder{Mode: n.Close.Mode.String(), PerSecond: n.Close.PerSecond}

@@ -250,5 +250,7 @@ func (d *differ) tls(old, now *UpstreamTLS) {
 	}
 	d.add("tls.server_name", was.ServerName, is.ServerName)
 	d.secret("tls.ca", was.CA, is.CA)
+	d.secret("tls.cert", was.Cert, is.Cert)
+	d.secret("tls.key", was.Key, is.Key)
 	d.add("tls.insecure", boolText(was.Insecure), boolText(is.Insecure))
 }

@@ -23,12 +23,12 @@ var (
 )
 
 // NodesShare reports whether the nodes share messages and sessions. By default, nodes that a broker lists as its
-// members do. A static list does only if its devices are not sticky, which is meant for such brokers.
+// members do. Nodes from a list or from DNS do only if devices are not sticky, which is meant for such brokers.
 func (s *ClusterSpec) NodesShare() bool {
 	if s.Sharing != "" {
 		return s.Sharing == SharingCluster
 	}
-	return s.Driver != DriverStatic || s.NotSticky
+	return s.HasManagementAPI() || s.NotSticky
 }
 
 // Leg is what one MQTT connection reaches: a cluster whose nodes share messages, or one node of any other cluster.

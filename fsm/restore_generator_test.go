@@ -195,6 +195,13 @@ func (o operator) makePutCluster() Command {
 		NotSticky: o.oneIn(4), MaxDevices: o.pickRate(), NewDevicesPerSecond: o.pickRate(),
 		ReturnsPerSecond: o.pickRate(), NoReturns: o.oneIn(2), Sharing: orZero(o, SharingCluster, SharingNone),
 	}
+	if o.oneIn(4) {
+		s.Driver = pick(g, DriverEMQX4, DriverRabbitMQ, DriverVerneMQ, DriverDNS)
+		s.TLS = orZero(o, &UpstreamTLS{Cert: "file:/gateway.crt", Key: "env:KEY"})
+	}
+	if s.Driver == DriverDNS {
+		s.ManagementURLs = []string{"dns://_mqtt._tcp.example"}
+	}
 	s.Channel.Kind = orZero(o, ChannelEMQX, ChannelMQTT)
 	s.Channel.URL = map[string]string{ChannelEMQX: "http://emqx.example", ChannelMQTT: "mqtt://b:1883"}[s.Channel.Kind]
 	if o.oneIn(3) {

@@ -38,12 +38,6 @@ const (
 	MaxBatch        = 4096 // elements of one batch command
 )
 
-// Drivers: how the members of a broker cluster are found.
-const (
-	DriverStatic = "static" // the address table of the spec is the member list
-	DriverEMQX   = "emqx"   // EMQX 5 and 6, REST API
-)
-
 // Channels: how a command reaches a device through its home cluster.
 const (
 	ChannelNone = ""
@@ -53,8 +47,8 @@ const (
 
 // ClusterSpec is what an operator says about a broker cluster.
 type ClusterSpec struct {
-	Driver         string   `cbor:"1,keyasint"`           // DriverStatic or DriverEMQX
-	ManagementURLs []string `cbor:"2,keyasint,omitempty"` // http(s), tried in order; no user info
+	Driver         string   `cbor:"1,keyasint"`           // see driver.go
+	ManagementURLs []string `cbor:"2,keyasint,omitempty"` // http(s) or dns, tried in order; no user info
 	Credential     string   `cbor:"3,keyasint,omitempty"` // "env:NAME" or "file:/path" holding "key:secret"; never a literal
 	PollSeconds    uint32   `cbor:"4,keyasint"`           // 1–3600
 	RemoveAfter    uint32   `cbor:"5,keyasint"`           // consecutive polls a member must be missing before it is gone, 2–1000
@@ -91,6 +85,9 @@ type ClusterSpec struct {
 
 // features returns the level that the spec belongs to.
 func (s *ClusterSpec) features() Features {
+	if s.driverFeatures() == FeaturesFourth {
+		return FeaturesFourth
+	}
 	if s.Ring.Algorithm == RingAlgorithm2 || s.Sharing != "" {
 		return FeaturesFourth
 	}
@@ -128,6 +125,9 @@ type UpstreamTLS struct {
 	ServerName string `cbor:"1,keyasint,omitempty"` // name to ask for and to verify; empty: the host of the node's address
 	CA         string `cbor:"2,keyasint,omitempty"` // "env:NAME" or "file:/path" of PEM certificates to trust; empty: the system's
 	Insecure   bool   `cbor:"3,keyasint,omitempty"` // take any certificate
+	// Cert and Key are references, like CA, to the client certificate that gateways present; both or none.
+	Cert string `cbor:"4,keyasint,omitempty"`
+	Key  string `cbor:"5,keyasint,omitempty"`
 }
 
 // ChannelSpec says how commands reach the devices of a cluster.

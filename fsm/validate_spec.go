@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"fmt"
 	"strings"
 )
 
@@ -17,25 +16,8 @@ func DefaultSpec() ClusterSpec {
 
 // Validate checks the spec by itself. Errors are of type *Error and name the field and its bound.
 func (s *ClusterSpec) Validate() error {
-	switch s.Driver {
-	case DriverStatic:
-		if len(s.Addresses) == 0 {
-			return invalid("addresses", "driver %q needs at least one node with its address", DriverStatic)
-		}
-	case DriverEMQX:
-		if len(s.ManagementURLs) == 0 {
-			return invalid("management_urls", "driver %q needs at least one management URL", DriverEMQX)
-		}
-	default:
-		return invalid("driver", "must be %q or %q", DriverStatic, DriverEMQX)
-	}
-	if len(s.ManagementURLs) > 16 {
-		return invalid("management_urls", "at most 16")
-	}
-	for i, u := range s.ManagementURLs {
-		if err := checkURL(u, "http", "https"); err != nil {
-			return invalid(fmt.Sprintf("management_urls[%d]", i), "%v", err)
-		}
+	if err := s.validateDriver(); err != nil {
+		return err
 	}
 	if err := checkCredential(s.Credential); err != nil {
 		return invalid("credential", "%v", err)
@@ -86,6 +68,10 @@ func (s *ClusterSpec) validateUpstream() error {
 			return invalid("tls.server_name", "must be a host name of at most %d bytes", MaxNameBytes)
 		case t.CA != "" && !isReference(t.CA):
 			return invalid("tls.ca", "must be a reference to PEM certificates, env:NAME or file:/path")
+		case t.Cert+t.Key != "" && !isReference(t.Cert):
+			return invalid("tls.cert", "must be a reference to the PEM certificate of the key, env:NAME or file:/path")
+		case t.Cert != "" && !isReference(t.Key):
+			return invalid("tls.key", "must be a reference to the PEM key of the certificate, env:NAME or file:/path")
 		case t.CA != "" && t.Insecure:
 			return invalid("tls.insecure", "takes any certificate: a CA would not be asked")
 		}
@@ -135,7 +121,7 @@ func (c *ChannelSpec) validate(s *ClusterSpec) error {
 		return nil
 	case ChannelEMQX:
 		if c.URL == "" && s.Driver != DriverEMQX {
-			return invalid("channel.url", "needed, because the cluster's driver is not %q", DriverEMQX)
+			return invalid("channel.url", "needed, because the cluster's driver is not %q; or use the channel mqtt", DriverEMQX)
 		}
 		if c.URL != "" {
 			if err := checkURL(c.URL, "http", "https"); err != nil {

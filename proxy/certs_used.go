@@ -36,6 +36,10 @@ func (g *Gateway) Certificates() (out []CertificateUse) {
 	topology := g.views.get().Topology
 	for cluster, trust := range g.brokers.TLS.Trusted() {
 		if c := topology.ClusterByID(cluster); c != nil {
+			if trust.Certificate != nil {
+				file := strings.TrimPrefix(trust.CertReference, "file:")
+				out = append(out, CertificateUse{"client certificate for cluster " + string(c.Name), file, trust.Certificate})
+			}
 			for _, authority := range trust.Authorities {
 				out = append(out, CertificateUse{"authority for the nodes of cluster " + string(c.Name), strings.TrimPrefix(trust.Reference, "file:"), authority})
 			}

@@ -50,12 +50,14 @@ func (g *Gateway) Files(each func(what string, reload func() error, paths ...str
 	topology := g.views.get().Topology
 	for id, trust := range g.brokers.TLS.Trusted() {
 		var paths []string
-		if path, ok := strings.CutPrefix(trust.Reference, "file:"); ok {
-			paths = []string{path}
+		for _, ref := range []string{trust.Reference, trust.CertReference, trust.KeyReference} {
+			if path, ok := strings.CutPrefix(ref, "file:"); ok {
+				paths = append(paths, path)
+			}
 		}
 		if c := topology.ClusterByID(id); c != nil {
 			reload := func() error { return g.brokers.TLS.Reload(id) }
-			each(fmt.Sprintf("authorities of broker cluster %q", c.Name), reload, paths...)
+			each(fmt.Sprintf("certificates for broker cluster %q", c.Name), reload, paths...)
 		}
 	}
 }

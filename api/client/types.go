@@ -9,8 +9,8 @@ import (
 // ring and fields after the client's [Revision] stay as they are.
 // Bounds are those of the replicated tables; a refusal names the field and the bound.
 type ClusterSpec struct {
-	Driver         string            `json:"driver,omitempty" doc:"How the members are found: static (the address table) or emqx (REST API of EMQX 5 and 6)" example:"emqx"`
-	ManagementURLs []string          `json:"management_urls,omitempty" doc:"http or https URLs of the broker's management API, tried in order, without user info" nullable:"false"`
+	Driver         string            `json:"driver,omitempty" doc:"How the members are found: static (the address table), emqx (EMQX 5 and 6), emqx4, rabbitmq, vernemq or dns. Left out: the product that answers at the management URLs, or else emqx" example:"emqx"`
+	ManagementURLs []string          `json:"management_urls,omitempty" doc:"http or https URLs of the broker's management API, tried in order, without user info; for the driver dns, dns://NAME[:PORT] or dns://_SERVICE._tcp.NAME" nullable:"false"`
 	Credential     string            `json:"credential,omitempty" doc:"Where every gateway finds key:secret: env:NAME or file:/path, never the secret itself"`
 	ManagementCA   string            `json:"management_ca,omitempty" since:"2" doc:"Where every gateway finds the PEM certificates to trust for https management URLs: env:NAME or file:/path; left out: the system's"`
 	PollSeconds    *uint32           `json:"poll_seconds,omitempty" doc:"Seconds between two polls, 1 to 3600"`
@@ -43,6 +43,8 @@ type UpstreamTLS struct {
 	ServerName string `json:"server_name,omitempty" doc:"Name to ask for and to verify; left out: the host of the node's address"`
 	CA         string `json:"ca,omitempty" doc:"Where every gateway finds the PEM certificates to trust: env:NAME or file:/path; left out: the system's"`
 	Insecure   bool   `json:"insecure,omitempty" doc:"Take any certificate"`
+	Cert       string `json:"cert,omitempty" since:"2" doc:"Where every gateway finds the PEM client certificate that it presents to the nodes: env:NAME or file:/path. A broker that takes identities from certificates gives every device the rights of this one"`
+	Key        string `json:"key,omitempty" since:"2" doc:"The same for its private key"`
 }
 
 // RingSpec fixes the consistent hash of a cluster's members.
@@ -78,6 +80,7 @@ type Cluster struct {
 
 // ClusterCheck is what a gateway found when it tested the settings of a broker cluster.
 type ClusterCheck struct {
+	Driver   string           `json:"driver,omitempty" doc:"The driver that was tested: the given one, or the one that the gateway chose"`
 	Findings []ClusterFinding `json:"findings" nullable:"false" doc:"Empty if everything works"`
 }
 
@@ -104,6 +107,8 @@ type Node struct {
 
 	Close *CloseOrder `json:"close,omitempty" doc:"How the sessions on a draining node are closed; missing if they stay until the devices connect again"`
 	Held  string      `json:"held,omitempty" doc:"Why these sessions are not closed at the moment"`
+
+	StopWarning string `json:"stop_warning,omitempty" doc:"Why the node is not safe to stop even after a drain"`
 
 	Failure *NodeFailure `json:"failure,omitempty" doc:"Why this gateway could not use the node for the last device that it sent there; missing if it could"`
 }
@@ -271,6 +276,7 @@ type WriteResult struct {
 	Index   uint64   `json:"index" doc:"Raft index of the write"`
 	Version uint64   `json:"version,omitempty" doc:"Version of the record now; missing after a deletion"`
 	Lagging []string `json:"lagging,omitzero" doc:"With wait=all: ids of gateways that had not applied the write in time; empty when all had"`
+	Warning string   `json:"warning,omitempty" doc:"A risk that comes with the change"`
 }
 
 // Command is sent to a device through the channel of its cluster. Exactly one of Payload and PayloadBase64 is given.

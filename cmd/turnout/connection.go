@@ -177,6 +177,9 @@ func (w *writeFlags) options() client.WriteOptions {
 
 // printWrite prints the result of a write: the API's object, or a sentence.
 func (a *app) printWrite(res client.WriteResult, done string) error {
+	if res.Warning != "" {
+		fmt.Fprintln(a.stderr, "turnout: warning:", oneLine(res.Warning))
+	}
 	if a.output == outputJSON {
 		return a.printJSON(res)
 	}

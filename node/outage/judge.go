@@ -122,7 +122,7 @@ func (j *Judge) gatherReports(ctx context.Context, topo *fsm.Topology) []health.
 	}
 	var watched []fsm.NodeID
 	for _, c := range topo.Clusters {
-		if c.Spec.Driver == fsm.DriverStatic || c.Trouble != "" || c.NodesTaking() == 0 || j.clusters[c.ID].suspected {
+		if !c.Spec.HasManagementAPI() || c.Trouble != "" || c.NodesTaking() == 0 || j.clusters[c.ID].suspected {
 			for i := range c.Nodes {
 				watched = append(watched, c.Nodes[i].ID)
 			}
@@ -156,9 +156,9 @@ func (j *Judge) gatherSamples(
 	return samples
 }
 
-// writeNodeStates marks static nodes up or down. The state of other nodes belongs to discovery.
+// writeNodeStates marks nodes from a list or from DNS up or down. The state of other nodes belongs to discovery.
 func (j *Judge) writeNodeStates(ctx context.Context, c *fsm.Cluster, down map[fsm.NodeID]bool) {
-	if c.Spec.Driver != fsm.DriverStatic {
+	if c.Spec.HasManagementAPI() {
 		return
 	}
 	change := &fsm.UpdateNodes{Cluster: c.Name, IfNodesVersion: &c.NodesVersion}
@@ -167,7 +167,7 @@ func (j *Judge) writeNodeStates(ctx context.Context, c *fsm.Cluster, down map[fs
 		if down[n.ID] {
 			state = fsm.NodeDown
 		}
-		if state != n.State {
+		if state != n.State && n.State != fsm.NodeSuspect { // discovery says which nodes are listed
 			change.Upsert = append(change.Upsert, fsm.NodeChange{Name: n.Name, Address: n.Address, State: state})
 		}
 	}

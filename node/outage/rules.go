@@ -44,7 +44,7 @@ func findDownNodes(
 		case cast(health.Answers):
 		case !cast(health.NoVote) && (!cast(health.Doubtful) || failsForMost(n.ID, reports)):
 			down[n.ID] = cast(health.Fails)
-		case c.Spec.Driver == fsm.DriverStatic:
+		case !c.Spec.HasManagementAPI() && n.State != fsm.NodeSuspect:
 			down[n.ID] = n.State == fsm.NodeDown
 		default:
 			down[n.ID] = before[n.ID] && doubted

@@ -29,7 +29,7 @@ const (
 	CertificateInvalid   Reason = "certificate_invalid"
 	WantsCertificate     Reason = "wants_certificate" // the node asks gateways for a certificate
 	Handshake            Reason = "tls_handshake"     // any other failure of the handshake
-	CAUnreadable         Reason = "ca_unreadable"     // the CA certificates cannot be read on this gateway
+	CAUnreadable         Reason = "ca_unreadable"     // the CA or client certificates cannot be read on this gateway
 	Resources            Reason = "gateway_resources" // the gateway lacks ports, descriptors or memory
 	Other                Reason = "other"
 )
@@ -56,6 +56,9 @@ type Link struct {
 
 // ErrCannotServe stands for a CONNACK in which the node says that it cannot serve anybody now.
 var ErrCannotServe = errors.New("node cannot serve")
+
+// ErrClientCertificate is behind a failure to read the certificate that gateways present to a cluster.
+var ErrClientCertificate = errors.New("the client certificate is not usable")
 
 // CAError is a failure to read the CA certificates of a cluster.
 type CAError struct{ Err error }
@@ -87,13 +90,18 @@ func nodeCause(err error, l Link) Cause {
 	switch {
 	case errors.As(err, &answer):
 		return answer.cause(l)
+	case errors.Is(err, ErrClientCertificate):
+		return Cause{CAUnreadable, quoteOdd(err.Error())}
 	case errors.As(err, &ca):
 		return Cause{CAUnreadable, "the CA certificates cannot be read on this gateway: " + quoteOdd(ca.Error())}
 	case errors.As(err, &record):
 		return Cause{NotTLS, "the port does not speak TLS; switch TLS off for the cluster, or use the TLS port of the node"}
 	case isOneOf(alert, alertCertificateRequired),
 		isOneOf(alert, alertBadCertificate, alertHandshakeFailure) && l.Step == Asking:
-		return Cause{WantsCertificate, "the node demands a client certificate, and gateways have none; use a port that does not"}
+		return Cause{WantsCertificate, "the node demands a client certificate that it trusts; set --tls-cert and --tls-key"}
+	case isOneOf(alert, alertUnknownCA, alertCertificateExpired, alertCertificateRevoked, alertCertificateUnknown,
+		alertUnsupportedCertificate):
+		return Cause{WantsCertificate, "the node refuses the gateway's client certificate (--tls-cert): " + quoteOdd(alert)}
 	case alerted:
 		return Cause{Handshake, "the node refused the TLS handshake: " + quoteOdd(alert)}
 	case errors.Is(err, ErrCannotServe):

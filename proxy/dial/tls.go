@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/cause"
 	"github.com/turnout-mqtt/turnout/proxy/textfile"
 )
 
@@ -51,7 +53,7 @@ func (b *TLSCache) Config(cluster fsm.ClusterID, spec fsm.UpstreamTLS, address s
 	if r == nil || r.spec != spec || r.base == nil && time.Since(r.read) >= caRetry {
 		r = &clusterTLS{spec: spec, read: time.Now()}
 		if r.base, r.authorities, err = loadTLS(spec); err != nil {
-			r.err = fmt.Errorf("load ca %s: %w", spec.CA, err)
+			r.err = nameReference(spec, err)
 		}
 		if b.clusters == nil {
 			b.clusters = map[fsm.ClusterID]*clusterTLS{}
@@ -73,7 +75,16 @@ func (b *TLSCache) Config(cluster fsm.ClusterID, spec fsm.UpstreamTLS, address s
 	return c, nil
 }
 
-// Reload reads the authorities of one cluster again, if it still exists. After an error the old ones stay in use.
+// nameReference completes an error of loadTLS.
+func nameReference(spec fsm.UpstreamTLS, err error) error {
+	if errors.Is(err, cause.ErrClientCertificate) {
+		return err
+	}
+	return fmt.Errorf("load ca %s: %w", spec.CA, err)
+}
+
+// Reload reads the CAs and the client certificate of one cluster again, if it still exists. After an error the old ones
+// stay in use.
 func (b *TLSCache) Reload(cluster fsm.ClusterID) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -83,7 +94,7 @@ func (b *TLSCache) Reload(cluster fsm.ClusterID) error {
 	}
 	base, authorities, err := loadTLS(r.spec)
 	if err != nil {
-		return fmt.Errorf("cluster %d: load ca %s: %w", cluster, r.spec.CA, err)
+		return fmt.Errorf("cluster %d: %w", cluster, nameReference(r.spec, err))
 	}
 	b.clusters[cluster] = &clusterTLS{spec: r.spec, base: base, authorities: authorities, read: time.Now()}
 	return nil
@@ -100,6 +111,10 @@ func (b *TLSCache) Retain(exists func(fsm.ClusterID) bool) {
 type Trust struct {
 	Reference   string
 	Authorities []*x509.Certificate
+
+	// The same for the client certificate, if the cluster has one.
+	CertReference, KeyReference string
+	Certificate                 *x509.Certificate
 }
 
 // Trusted returns what the cache trusts for each cluster.
@@ -108,12 +123,16 @@ func (b *TLSCache) Trusted() map[fsm.ClusterID]Trust {
 	defer b.mu.Unlock()
 	out := make(map[fsm.ClusterID]Trust, len(b.clusters))
 	for cluster, r := range b.clusters {
-		out[cluster] = Trust{r.spec.CA, r.authorities}
+		t := Trust{Reference: r.spec.CA, Authorities: r.authorities, CertReference: r.spec.Cert, KeyReference: r.spec.Key}
+		if r.base != nil && len(r.base.Certificates) > 0 {
+			t.Certificate = r.base.Certificates[0].Leaf
+		}
+		out[cluster] = t
 	}
 	return out
 }
 
-// TLSConfig returns a new configuration for the node at address. It reads the CA with [ReadCA].
+// TLSConfig returns a new configuration for the node at address. It calls [ReadCA] and [ReadKeyPair].
 func TLSConfig(spec *fsm.UpstreamTLS, address string) (*tls.Config, error) {
 	c, _, err := loadTLS(*spec)
 	if err == nil {
@@ -143,5 +162,10 @@ func loadTLS(spec fsm.UpstreamTLS) (c *tls.Config, authorities []*x509.Certifica
 		}
 		c.RootCAs = textfile.Pool(authorities)
 	}
+	pair, err := ReadKeyPair(spec.Cert, spec.Key)
+	if err != nil {
+		return nil, nil, err
+	}
+	PresentCertificate(c, pair)
 	return c, authorities, nil
 }

@@ -96,7 +96,7 @@ func (p *nodeProber) startDueProbes(ctx context.Context, topo *fsm.Topology, ses
 				n = &probedNode{address: node.Address}
 				p.nodes[node.ID] = n
 			}
-			n.expected = node.State == fsm.NodeUp || c.Spec.Driver == fsm.DriverStatic
+			n.expected = node.State == fsm.NodeUp || !c.Spec.HasManagementAPI() && node.State != fsm.NodeSuspect
 			failedAt := failed[node.ID].At
 			if p.servedSlot(node.ID).CompareAndSwap(uint32(node.ID), 0) {
 				n.vote, n.votedAt = Answers, now
