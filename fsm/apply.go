@@ -54,6 +54,8 @@ func (t *Tables) apply(index uint64, c Command) Result {
 		return t.applyMoveDevices(index, c)
 	case *MarkMoveDevices:
 		return t.applyMarkMoveDevices(c)
+	case *NoteSessions:
+		return t.applyNoteSessions(c)
 	case *SwitchStandby:
 		return t.applySwitchStandby(index, c)
 	case *PutApplication:
@@ -149,6 +151,10 @@ func (t *Tables) applyRemoveCluster(index uint64, c *RemoveCluster) Result {
 		if m.Spec.From == c.Name || m.Spec.To == c.Name {
 			return refusal(NewError(CodeInUse, "name", "move %d names this cluster and has not ended; cancel it first", m.ID))
 		}
+	}
+	if n := t.devices.sessions.held[cluster.ID]; n > 0 && !c.Force {
+		return refusal(NewError(CodeInUse, "force",
+			"sessions wait in this cluster until their devices connect: %d; a forced removal loses their messages", n))
 	}
 	next := topo.edit(index)
 	next.removeCluster(cluster)

@@ -53,6 +53,7 @@ func (x *bindBatch) applyBinding(b *Binding, tenant Tenant, hash uint64) {
 		}
 	}
 	if r != l.row {
+		x.topo.keepSessions(&l.row, &r, 0)
 		x.tables.devices.write(l, b.Key, r)
 	}
 }

@@ -34,6 +34,7 @@ func (t *Tables) applyPutDevices(index uint64, c *PutDevices, tally *deviceTally
 		}
 		tally.put(ch, known, old, r)
 		repinned = repinned || r.pin != old.pin
+		topo.keepSessions(&old, &r, 0)
 		r.setClose(order)
 		r.version = index
 		pending[ch.Key] = r

@@ -27,7 +27,10 @@ func (t *Tables) applyMoveDevices(index uint64, c *MoveDevices) Result {
 			batch.fromNode = n.ID
 		}
 	}
-	touched := 0
+	touched, revert := 0, MoveID(0)
+	if m.Reverting {
+		revert = m.ID
+	}
 	for i, key := range c.Keys {
 		old, known := t.devices.get(key)
 		r, ok := old, false
@@ -55,6 +58,7 @@ func (t *Tables) applyMoveDevices(index uint64, c *MoveDevices) Result {
 		})
 		if ok {
 			touched++
+			topo.keepSessions(&old, &r, revert)
 			t.devices.put(key, r)
 		}
 	}

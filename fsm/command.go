@@ -64,6 +64,7 @@ func (c *PutCluster) features() Features { return c.Spec.features() }
 type RemoveCluster struct {
 	Name      ClusterName `cbor:"1,keyasint"`
 	IfVersion *uint64     `cbor:"2,keyasint,omitempty"`
+	Force     bool        `cbor:"3,keyasint,omitempty"` // also if sessions wait there to be carried
 }
 
 // NodeChange is what discovery learned of one member.
@@ -303,6 +304,8 @@ func newCommand(k Kind) Command {
 		return new(MoveDevices)
 	case KindMarkMoveDevices:
 		return new(MarkMoveDevices)
+	case KindNoteSessions:
+		return new(NoteSessions)
 	case KindSwitchStandby:
 		return new(SwitchStandby)
 	case KindPutApplication:

@@ -212,6 +212,7 @@ func (d *differ) spec(old, now *ClusterSpec) {
 	d.add("max_devices", numberText(old.MaxDevices), numberText(now.MaxDevices))
 	d.add("new_devices_per_second", numberText(old.NewDevicesPerSecond), numberText(now.NewDevicesPerSecond))
 	d.add("returns_per_second", numberText(old.ReturnsPerSecond), numberText(now.ReturnsPerSecond))
+	d.add("carry_sessions", boolText(old.CarrySessions), boolText(now.CarrySessions))
 	d.add("return_home", notText(old.NoReturns), notText(now.NoReturns))
 	d.add("standby", string(old.Standby), string(now.Standby))
 	d.add("standby_after_seconds", numberText(old.StandbyAfter), numberText(now.StandbyAfter))

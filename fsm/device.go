@@ -8,16 +8,17 @@ import (
 
 // row is a device record without its key.
 type row struct {
-	cluster ClusterID
-	pin     NodeID
-	binding NodeID
-	flags   uint8
-	pace    Pace // with an enforce only
-	seen    Day  // with flagSeen only
-	version uint64
-	moved   MoveMark // with flagMoved only
-	tenant  Tenant
-	others  OtherHomes
+	cluster  ClusterID
+	pin      NodeID
+	binding  NodeID
+	flags    uint8
+	pace     Pace // with an enforce only
+	seen     Day  // with flagSeen only
+	version  uint64
+	moved    MoveMark // with flagMoved only
+	tenant   Tenant
+	others   OtherHomes
+	sessions sessionList
 }
 
 // The flags of a row; the two lowest bits are the Origin, those of flagEnforce the CloseMode. flagSeen says that seen is not zero, flagMoved that there is a
@@ -69,7 +70,7 @@ func (r row) device(key DeviceKey) Device {
 }
 
 // rowBytes is the fixed part of a device record in snapshots and checksums. A byte of pace follows it in a row with an enforce, two of seen in one with
-// flagSeen, a MoveMark in one with flagMoved, and its tenants if it has any, so a row without is what it was before there were such, checksum included.
+// flagSeen, a MoveMark in one with flagMoved, and its tenants and sessions if it has any, so a row without is what it was before there were such, checksum included.
 const (
 	rowBytes = 4 + 4 + 4 + 1 + 8
 	rowMore  = 1 + 2 + markBytes + tenantsHead // without other homes, which are rare
@@ -92,6 +93,9 @@ func (r row) append(dst []byte) []byte {
 	}
 	if r.hasTenants() {
 		dst = r.appendTenants(dst)
+	}
+	if r.sessions != "" {
+		dst = append(binary.AppendUvarint(dst, uint64(len(r.sessions))), r.sessions...)
 	}
 	return dst
 }

@@ -143,6 +143,7 @@ func (t *Tables) applyExpire(index uint64, c *Expire) Result {
 			continue
 		}
 		r.binding, r.version = 0, index
+		r.sessions = r.sessions.with(0, StoredSession{})
 		r.setSeen(0)
 		t.devices.put(key, r)
 	}

@@ -121,7 +121,7 @@ func TestGoldenEntries(t *testing.T) {
 		goldenEntry(t, fmt.Sprintf("entry-v1-%02d-%s.hex", c.Kind(), commandName(c)), c)
 	}
 	have := map[Kind]bool{}
-	for _, c := range slices.Concat(every(), goldenRules(), goldenMoves(), goldenApplications(), []Command{&SwitchStandby{}}) {
+	for _, c := range slices.Concat(every(), goldenRules(), goldenMoves(), goldenApplications(), []Command{&SwitchStandby{}, &NoteSessions{}}) {
 		have[c.Kind()] = true
 	}
 	for k := range Kind(100) { // some are reserved

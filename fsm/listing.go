@@ -46,7 +46,7 @@ func (t *Tables) Devices(after DeviceKey, limit int, f DeviceFilter) (page []Dev
 			if len(page) == limit {
 				return page, page[limit-1].Key
 			}
-			r, _ := recordRow(s.page.record(it.at))
+			r, _ := decodeRecord(s.page.record(it.at), false)
 			page = append(page, r.device(DeviceKey(recordKey(s.page.record(it.at)))))
 		}
 		seen += s.page.n()
@@ -131,7 +131,7 @@ func (s *scan) sort(want func(key []byte, r row) bool) {
 		b := s.page.record(i)
 		key := recordKey(b)
 		if want != nil {
-			if r, _ := recordRow(b); !want(key, r) {
+			if r, _ := decodeRecord(b, false); !want(key, r) {
 				continue
 			}
 		}

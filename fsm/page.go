@@ -175,9 +175,11 @@ func newPage(gen uint64, depth uint8, n, live, size int) page {
 
 // The two lowest bits of a record's cluster number say how its tenants follow at the end.
 const (
-	shortTenant = 0b01 // one that no rule matched, without the rule
-	longTenants = 0b10 // as in a snapshot
-	tenantShift = 2
+	shortTenant   = 0b01 // one that no rule matched, without the rule
+	longTenants   = 0b10 // as in a snapshot
+	sessionsFirst = 0b11 // sessions precede the tenants, and say which form those have (packSessions)
+	formMask      = 0b11
+	tenantShift   = 2
 )
 
 // maxRecord bounds a record of a valid key without other homes.
@@ -196,7 +198,11 @@ func appendRecord(dst []byte, key DeviceKey, r row) []byte {
 	} else if r.tenant.Known() {
 		form = shortTenant
 	}
-	dst = binary.AppendUvarint(dst, uint64(r.cluster)<<tenantShift|form)
+	cluster := uint64(r.cluster)<<tenantShift | form
+	if r.sessions != "" {
+		cluster |= sessionsFirst
+	}
+	dst = binary.AppendUvarint(dst, cluster)
 	dst = binary.AppendUvarint(dst, uint64(r.binding))
 	if r.pin != 0 {
 		dst = binary.AppendUvarint(dst, uint64(r.pin))
@@ -213,6 +219,9 @@ func appendRecord(dst []byte, key DeviceKey, r row) []byte {
 		dst = binary.AppendUvarint(dst, uint64(r.moved.By))
 		dst = binary.AppendUvarint(dst, uint64(r.moved.Cluster))
 		dst = binary.AppendUvarint(dst, uint64(r.moved.Node))
+	}
+	if r.sessions != "" {
+		dst = r.packSessions(dst, form)
 	}
 	switch form {
 	case shortTenant:
@@ -238,7 +247,10 @@ func recordKey(b []byte) []byte {
 }
 
 // recordRow reads the row of a record, and how many bytes the record has.
-func recordRow(b []byte) (r row, size int) {
+func recordRow(b []byte) (r row, size int) { return decodeRecord(b, true) }
+
+// decodeRecord is recordRow. Routing leaves the sessions out, which saves an allocation.
+func decodeRecord(b []byte, sessions bool) (r row, size int) {
 	length, at, pinned := recordHead(b)
 	at += length
 	next := func() uint64 {
@@ -266,6 +278,13 @@ func recordRow(b []byte) (r row, size int) {
 		at++
 		r.moved.By, r.moved.Cluster, r.moved.Node = MoveID(next()), ClusterID(next()), NodeID(next())
 	}
+	if form&formMask == sessionsFirst {
+		if sessions {
+			r.unpackSessions(b[at:])
+		}
+		size, form = measureSessions(b[at:])
+		at += size
+	}
 	if form&shortTenant != 0 {
 		at += copy(r.tenant[:tenantRule], b[at:])
 	} else if form&longTenants != 0 {
@@ -291,6 +310,10 @@ func recordSize(b []byte) int {
 	}
 	if b[0]&flagMoved != 0 {
 		at = skipNumbers(b, at+1, 3)
+	}
+	if form&formMask == sessionsFirst {
+		size, tenants := measureSessions(b[at:])
+		at, form = at+size, tenants
 	}
 	if form&shortTenant != 0 {
 		at += tenantRule

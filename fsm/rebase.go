@@ -107,6 +107,7 @@ func (t *deviceTable) dropOrders() {
 	t.rewrite(func(r row) row {
 		r.setClose(CloseOrder{})
 		r.setMoved(MoveMark{})
+		r.sessions = r.sessions.rewrite(func(s *StoredSession) { s.revert = 0 })
 		return r
 	})
 }

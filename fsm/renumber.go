@@ -62,6 +62,12 @@ func (p *pinned) renumber(onto *Topology, index uint64) error {
 		for i, h := range r.others.All() {
 			r.others = r.others.with(i, TenantHome{h.Tenant, cluster(h.Cluster), node(h.Node)})
 		}
+		r.sessions = r.sessions.rewrite(func(s *StoredSession) {
+			s.At = Place{cluster(s.At.Cluster), node(s.At.Node)}
+			for i, l := range s.Left {
+				s.Left[i].Place = Place{cluster(l.Cluster), node(l.Node)}
+			}
+		})
 		return r
 	})
 	return nil

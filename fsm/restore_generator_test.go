@@ -29,6 +29,7 @@ var commandMakers = map[Kind]struct {
 	KindChangeMove:      {6, operator.makeChangeMove},
 	KindMoveDevices:     {6, operator.makeMoveDevices},
 	KindMarkMoveDevices: {4, operator.makeMarkMoveDevices},
+	KindNoteSessions:    {6, operator.makeNoteSessions},
 	KindRaiseFeatures:   {1, func(operator) Command { return &RaiseFeatures{Level: LatestFeatures} }},
 	KindAdvanceDay:      {2, func(o operator) Command { return &AdvanceDay{From: o.tables.Topology().Day} }},
 	KindSeen:            {1, func(o operator) Command { return &Seen{Keys: o.pickKeys()} }},
@@ -36,7 +37,7 @@ var commandMakers = map[Kind]struct {
 	KindRemoveGateway:   {1, func(o operator) Command { return &RemoveGateway{ID: o.gateway()} }},
 	KindRemoveCluster: {1, func(o operator) Command {
 		c := o.pickCluster()
-		return &RemoveCluster{Name: c.Name, IfVersion: maybe(o.generator, c.Version)}
+		return &RemoveCluster{Name: c.Name, Force: o.oneIn(2), IfVersion: maybe(o.generator, c.Version)}
 	}},
 	KindRemoveDevices: {1, func(o operator) Command {
 		key := o.key()
@@ -193,7 +194,7 @@ func (o operator) makePutCluster() Command {
 		TLS:           orZero(o, &UpstreamTLS{}, &UpstreamTLS{ServerName: "b", CA: "env:CA"}, &UpstreamTLS{Insecure: true}),
 		ProxyProtocol: orZero(o, ProxyV2), ConnectsPerSecond: o.pickRate(), NodeConnectsPerSecond: o.pickRate(),
 		NotSticky: o.oneIn(4), MaxDevices: o.pickRate(), NewDevicesPerSecond: o.pickRate(),
-		ReturnsPerSecond: o.pickRate(), NoReturns: o.oneIn(2), Sharing: orZero(o, SharingCluster, SharingNone),
+		ReturnsPerSecond: o.pickRate(), NoReturns: o.oneIn(2), CarrySessions: !o.oneIn(3), Sharing: orZero(o, SharingCluster, SharingNone),
 	}
 	if o.oneIn(4) {
 		s.Driver = pick(g, DriverEMQX4, DriverRabbitMQ, DriverVerneMQ, DriverDNS)

@@ -143,6 +143,7 @@ type routingState struct {
 	Clusters []Cluster
 	Rules    []Rule
 	Devices  []Device
+	Sessions []sessionState
 
 	Applications []Application
 }
@@ -156,6 +157,7 @@ func routingStateOf(t *Tables) *routingState {
 	for _, a := range topo.Applications {
 		s.Applications = append(s.Applications, *a.Clone())
 	}
+	s.Sessions = listSessionStates(t)
 	for _, shared := range topo.Clusters {
 		c := *shared
 		c.Nodes, c.Former = slices.Clone(c.Nodes), slices.Clone(c.Former)

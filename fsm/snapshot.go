@@ -17,12 +17,15 @@ import (
 
 // A snapshot is eight bytes of magic with the format's number, then a zstd stream (RFC 8878, with its own checksum) of parts and
 // rows. A part is a length of four bytes, big endian, and as much CBOR: the header, the head of the topology, each cluster, each
-// gateway. A row is a device record: key length as uvarint, fixed fields, a byte of pace where the flags hold an enforce, two bytes of seen where they
-// say so, a mark of a move where they say so, tenants where the key length has withTenants, key. A zero ends the rows. The history of changes follows, one part for each, if there is one, and then the moves in the same way; nothing follows that. The header carries the checksum that the restored tables must come to.
+// gateway, each subscription set. A row is a device record: key length as uvarint, fixed fields, a byte of pace where the flags hold an enforce, two bytes of seen where they
+// say so, a mark of a move where they say so, tenants where the key length has withTenants, sessions where it has withSessions, key. A zero ends the rows. The history of changes follows, one part for each, if there is one, and then the moves in the same way; nothing follows that. The header carries the checksum that the restored tables must come to.
 var snapshotMagic = [8]byte{'T', 'R', 'N', 'S', 'N', 'A', 'P', snapshotFormat}
 
 // withTenants is a bit in the key length of a row, whose flags are all taken. It is above MaxKeyBytes.
 const withTenants = 1 << 9
+
+// withSessions is the next bit.
+const withSessions = withTenants << 1
 
 // The formats that are read.
 const (
@@ -45,11 +48,12 @@ const (
 )
 
 type snapshotHeader struct {
-	Index   uint64 `cbor:"1,keyasint"`
-	Sum     uint64 `cbor:"2,keyasint"`
-	Devices int    `cbor:"3,keyasint"`
-	Changes int    `cbor:"4,keyasint,omitempty"` // of the history
-	Moves   int    `cbor:"5,keyasint,omitempty"`
+	Index   uint64   `cbor:"1,keyasint"`
+	Sum     uint64   `cbor:"2,keyasint"`
+	Devices int      `cbor:"3,keyasint"`
+	Changes int      `cbor:"4,keyasint,omitempty"` // of the history
+	Moves   int      `cbor:"5,keyasint,omitempty"`
+	Sets    setsHead `cbor:"7,keyasint,omitzero"`
 }
 
 // SnapshotInfo describes a snapshot without restoring it.
@@ -74,7 +78,7 @@ type pinned struct {
 
 // sum is the checksum of these tables.
 func (p *pinned) sum() uint64 {
-	return p.devices.sum + topologySum(p.topo) + p.changes.sum + p.moves.sum
+	return p.devices.sum + p.devices.sessions.sum + topologySum(p.topo) + p.changes.sum + p.moves.sum
 }
 
 // Snapshot implements raft.FSM. It copies a few pointers; the rows stay shared until the live tables change them.
@@ -110,10 +114,14 @@ func (p *pinned) write(w io.Writer) error {
 	}
 	b := bufio.NewWriterSize(z, 64<<10)
 	h := snapshotHeader{Index: p.index, Sum: p.sum(), Devices: p.devices.len(), Changes: len(p.changes.entries), Moves: len(p.moves.moves)}
+	h.Sets = p.devices.sessions.head()
 	if err := writePart(b, h); err != nil {
 		return err
 	}
 	if err := p.topo.parts(func(v any) error { return writePart(b, v) }); err != nil {
+		return err
+	}
+	if err := p.devices.sessions.writeSets(b); err != nil {
 		return err
 	}
 	if err := p.writeRows(b); err != nil {
@@ -150,6 +158,9 @@ func (p *pinned) writeRows(b *bufio.Writer) error {
 			head := uint64(len(key))
 			if r.hasTenants() {
 				head |= withTenants
+			}
+			if r.sessions != "" {
+				head |= withSessions
 			}
 			buf = append(r.append(binary.AppendUvarint(buf[:0], head)), key...)
 			if _, err := b.Write(buf); err != nil {
@@ -242,6 +253,9 @@ func decodeSnapshot(r io.Reader, knows Features, counter *rowCounter) (*pinned, 
 		return nil, NewError(CodeInvalid, "", "snapshot holds a topology later than itself")
 	}
 	p := &pinned{index: h.Index, topo: topo, devices: newDeviceTable(hashKeyOf(topo.Settings.Secret))}
+	if err := p.devices.sessions.readSets(b, h.Sets); err != nil {
+		return nil, fmt.Errorf("read snapshot subscriptions: %w", err)
+	}
 	if err := p.readRows(b, h.Devices, counter); err != nil {
 		return nil, fmt.Errorf("read snapshot rows: %w", err)
 	}
@@ -276,8 +290,8 @@ func (p *pinned) readRows(b *bufio.Reader, most int, counter *rowCounter) error 
 		if n == 0 {
 			return nil
 		}
-		hasTenants := n&withTenants != 0
-		if n &^= withTenants; n == 0 || n > MaxKeyBytes {
+		hasTenants, hasSessions := n&withTenants != 0, n&withSessions != 0
+		if n &^= withTenants | withSessions; n == 0 || n > MaxKeyBytes {
 			return NewError(CodeInvalid, "", "device key of %d bytes", n)
 		}
 		if p.devices.len() >= most {
@@ -318,10 +332,15 @@ func (p *pinned) readRows(b *bufio.Reader, most int, counter *rowCounter) error 
 			}
 			_, _ = b.Discard(r.readTenants(tenants)) // these bytes are in the buffer
 		}
+		if hasSessions {
+			if r.sessions, err = readSessionList(b); err != nil {
+				return err
+			}
+		}
 		if _, err := io.ReadFull(b, key[:n]); err != nil {
 			return err
 		}
-		if !p.fits(r) || !utf8.Valid(key[:n]) {
+		if !p.fits(r) || hasSessions && !p.fitsSessions(&r) || !utf8.Valid(key[:n]) {
 			return NewError(CodeInvalid, "", "device record that these tables cannot hold")
 		}
 		if key := DeviceKey(unsafe.String(&key[0], n)); counter == nil {

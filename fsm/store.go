@@ -54,7 +54,8 @@ type deviceTable struct {
 	sum uint64 // of the rows' hashes modulo 2^64: it does not depend on order, and a change costs two hashes
 	n   int
 
-	counts clusterCounts
+	counts   clusterCounts
+	sessions *sessionIndex
 
 	pinning sync.Mutex
 	pins    []uint64      // generations that are pinned, ascending
@@ -99,7 +100,7 @@ func (c *clusterCounts) move(from, to ClusterID) {
 }
 
 func newDeviceTable(key hashKey) *deviceTable {
-	t := &deviceTable{key: key, gen: 1, counts: clusterCounts{n: map[ClusterID]int{}}}
+	t := &deviceTable{key: key, gen: 1, counts: clusterCounts{n: map[ClusterID]int{}}, sessions: newSessionIndex()}
 	for i := range t.shards {
 		t.shards[i].pages = []page{newPage(t.gen, 0, 0, 0, 0)}
 		t.shards[i].gen = t.gen
@@ -125,21 +126,22 @@ func (t *deviceTable) rekeyed(key hashKey) *deviceTable {
 			next.put(keyIn(b), r)
 		}
 	}
+	next.sessions = t.sessions
 	return next
 }
 
-func (t *deviceTable) get(key DeviceKey) (row, bool) { return t.lookup(bytesOf(key)) }
+func (t *deviceTable) get(key DeviceKey) (row, bool) { return t.lookup(bytesOf(key), true) }
 
 func (t *deviceTable) len() int { return t.n }
 
-// lookup finds a row. It does not keep key.
-func (t *deviceTable) lookup(key []byte) (r row, ok bool) {
+// lookup finds a row, with or without its sessions. It does not keep key.
+func (t *deviceTable) lookup(key []byte, sessions bool) (r row, ok bool) {
 	h := t.key.of(key)
 	s := &t.shards[h>>shardShift]
 	s.mu.RLock()
 	p := s.pages[index(h, s.depth)]
 	if at := p.find(byte(h), key); at >= 0 {
-		r, _ = recordRow(p.record(at))
+		r, _ = decodeRecord(p.record(at), sessions)
 		ok = true
 	}
 	s.mu.RUnlock()
@@ -183,6 +185,7 @@ func (t *deviceTable) write(l located, key DeviceKey, r row) {
 	t.sum += r.sum(key)
 	t.counts.move(l.row.cluster, r.cluster)
 	t.place(s, l.hash, p, l.at, record)
+	t.sessions.replaceRow(&l.row, &r) // last, so that readers of the old row still find its set
 }
 
 // warmGroup is for how many keys warm fetches memory at a time: what it fetches must not push itself out of the cache.
@@ -238,6 +241,7 @@ func (t *deviceTable) remove(key DeviceKey) {
 	old, _ := recordRow(p.record(at))
 	t.sum -= old.sum(key)
 	t.counts.move(old.cluster, 0)
+	t.sessions.replaceRow(&old, &row{})
 	s.n--
 	t.n--
 	if t.owns(p.gen()) {
@@ -355,6 +359,7 @@ func (t *deviceTable) pin() (fork *deviceTable, gen uint64) {
 	fork = &deviceTable{key: t.key, gen: t.gen, sum: t.sum, n: t.n, pins: []uint64{gen}}
 	fork.pinned.Store(gen) // for ever: what it began with is not its own
 	fork.counts.n = maps.Clone(t.counts.n)
+	fork.sessions = t.sessions.clone()
 	for i := range t.shards {
 		s := &t.shards[i]
 		fork.shards[i] = shard{pages: s.pages, gen: s.gen, n: s.n, depth: s.depth}

@@ -67,7 +67,7 @@ func (t *Tables) setDevices(d *deviceTable) {
 // publish shows what a command left to those who ask and those who wait. The caller holds t.mu.
 func (t *Tables) publish() {
 	t.state.Store(&state{
-		index: t.index, closeOrders: t.closeOrders, sum: t.devices.sum + t.changes.sum + t.moves.sum, devices: t.devices.len(), topo: t.topo.Load(),
+		index: t.index, closeOrders: t.closeOrders, sum: t.devices.sum + t.devices.sessions.sum + t.changes.sum + t.moves.sum, devices: t.devices.len(), topo: t.topo.Load(),
 		changes: t.changes, moves: t.moves, halted: t.halted,
 	})
 	t.wake()
@@ -87,7 +87,7 @@ func (t *Tables) Topology() *Topology { return t.topo.Load() }
 
 // Lookup finds a device by the bytes of its key. It does not allocate and does not keep key.
 func (t *Tables) Lookup(key []byte) (Device, bool) {
-	r, ok := t.rows.Load().lookup(key)
+	r, ok := t.rows.Load().lookup(key, false)
 	if !ok {
 		return Device{}, false
 	}
@@ -96,7 +96,7 @@ func (t *Tables) Lookup(key []byte) (Device, bool) {
 
 // Device finds a device by its key.
 func (t *Tables) Device(key DeviceKey) (Device, bool) {
-	r, ok := t.rows.Load().get(key)
+	r, ok := t.rows.Load().lookup(bytesOf(key), false)
 	if !ok {
 		return Device{}, false
 	}

@@ -24,6 +24,7 @@ type Topology struct {
 
 	expired     uint32         // bindings that expired on Day
 	ruleByHash  map[uint32]int // Tenant.RuleHash → position in Rules
+	carrying    int            // clusters with CarrySessions
 	lastCluster ClusterID
 	lastNode    NodeID
 	byID        map[ClusterID]*Cluster
@@ -68,6 +69,8 @@ func (t *Topology) edit(index uint64) *Topology {
 // setCluster puts or replaces a cluster, by id.
 func (t *Topology) setCluster(c *Cluster) {
 	t.dropNodes(t.byID[c.ID])
+	t.countCarrying(t.byID[c.ID], -1)
+	t.countCarrying(c, 1)
 	i, found := slices.BinarySearchFunc(t.Clusters, c.Name, func(x *Cluster, n ClusterName) int { return cmp.Compare(x.Name, n) })
 	if found {
 		t.Clusters[i] = c
@@ -80,6 +83,7 @@ func (t *Topology) setCluster(c *Cluster) {
 
 func (t *Topology) removeCluster(c *Cluster) {
 	t.dropNodes(c)
+	t.countCarrying(c, -1)
 	delete(t.byID, c.ID)
 	t.Clusters = slices.DeleteFunc(t.Clusters, func(x *Cluster) bool { return x.ID == c.ID })
 }

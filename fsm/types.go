@@ -79,6 +79,8 @@ type ClusterSpec struct {
 	Standby       ClusterName `cbor:"21,keyasint,omitempty"`
 	StandbyAfter  uint32      `cbor:"22,keyasint,omitempty"` // seconds without an answer; 0: DefaultStandbyAfter
 	StandbyReturn uint32      `cbor:"23,keyasint,omitempty"` // seconds with answers before the devices return; 0: DefaultStandbyReturn
+	// CarrySessions makes sessions follow their devices out of this cluster and its nodes (carry.go).
+	CarrySessions bool `cbor:"26,keyasint,omitempty"`
 	// Sharing is SharingCluster or SharingNone; empty: the driver's default. See [ClusterSpec.NodesShare].
 	Sharing string `cbor:"24,keyasint,omitempty"`
 }
@@ -88,7 +90,7 @@ func (s *ClusterSpec) features() Features {
 	if s.driverFeatures() == FeaturesFourth {
 		return FeaturesFourth
 	}
-	if s.Ring.Algorithm == RingAlgorithm2 || s.Sharing != "" {
+	if s.Ring.Algorithm == RingAlgorithm2 || s.CarrySessions || s.Sharing != "" {
 		return FeaturesFourth
 	}
 	if s.Standby != "" {

@@ -202,6 +202,9 @@ func slowSum(tb testing.TB, t *Tables) (sum uint64, rows map[ClusterID]int) {
 				fields = append(fields, home)
 			}
 		}
+		if r, _ := t.devices.get(d.Key); r.sessions != "" {
+			fields = append(fields, binary.AppendUvarint(nil, uint64(len(r.sessions))), []byte(r.sessions))
+		}
 		for _, v := range append(fields, []byte(d.Key)) {
 			if err := binary.Write(&b, binary.BigEndian, v); err != nil {
 				tb.Fatal(err)
@@ -210,6 +213,7 @@ func slowSum(tb testing.TB, t *Tables) (sum uint64, rows map[ClusterID]int) {
 		sum += xxhash.Sum64(b.Bytes())
 		rows[d.Cluster]++
 	}
+	sum += checkSessionIndex(tb, t)
 	topo := t.Topology()
 	mode, err := cbor.CoreDetEncOptions().EncMode()
 	if err != nil {

@@ -1,0 +1,251 @@
+package fsm
+
+import (
+	"slices"
+	"unicode/utf8"
+)
+
+// KindNoteSessions is the kind of [NoteSessions].
+const KindNoteSessions Kind = 35
+
+// NoteSessions records what gateways saw of the sessions of devices. It skips devices without a record, and changes no
+// version: an operator's conditional write must not fail because a device subscribed.
+type NoteSessions struct {
+	Changes []SessionChange `cbor:"1,keyasint"`
+}
+
+// SessionChange is what happened to one session. Its parts take effect in the order of the fields.
+type SessionChange struct {
+	Owner SessionOwner `cbor:"1,keyasint"`
+	// At is where the device is connected. Subscriptions count only while the session is there.
+	At Place `cbor:"2,keyasint,omitzero"`
+	// Connect says that At accepted a CONNECT. The session is there from now on, and its former place waits.
+	Connect bool `cbor:"3,keyasint,omitempty"`
+	Clean   bool `cbor:"4,keyasint,omitempty"` // with Connect: the session ends with the connection
+	// Reset says that the session has no subscriptions, and Incomplete that it may have some that nobody noted.
+	Reset       bool           `cbor:"5,keyasint,omitempty"`
+	Incomplete  bool           `cbor:"6,keyasint,omitempty"`
+	Unsubscribe []string       `cbor:"7,keyasint,omitempty"`
+	Subscribe   []Subscription `cbor:"8,keyasint,omitempty"`
+	// Left is a former place. It gets those of Outcome and Retained that are not zero.
+	Left     Place           `cbor:"9,keyasint,omitzero"`
+	Outcome  CarryOutcome    `cbor:"10,keyasint,omitempty"`
+	Retained RetainedOutcome `cbor:"11,keyasint,omitempty"`
+	Outdated []byte          `cbor:"12,keyasint,omitempty"` // with RetainedFailed
+}
+
+// Kind implements Command.
+func (*NoteSessions) Kind() Kind { return KindNoteSessions }
+
+func (*NoteSessions) features() Features { return FeaturesFourth }
+
+// Validate implements Command.
+func (c *NoteSessions) Validate() error {
+	if len(c.Changes) == 0 || len(c.Changes) > MaxBatch {
+		return invalid("changes", "1 to %d in one batch", MaxBatch)
+	}
+	for i := range c.Changes {
+		if err := c.Changes[i].Validate(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Validate reports why a change cannot be part of a command.
+func (c *SessionChange) Validate() error {
+	switch {
+	case !c.Owner.Key.Valid() || !utf8.ValidString(c.Owner.ClientID):
+		return invalid("owner", "needs a device key, and a client identifier in UTF-8")
+	case c.Outcome != 0 && !c.Outcome.Valid(), c.Retained > RetainedTooLarge, len(c.Outdated) > MaxOutdatedBytes:
+		return invalid("outcome", "is not known")
+	case c.Size() > MaxCommandBytes/4:
+		return invalid("subscribe", "no more than %d bytes in one change", MaxCommandBytes/4)
+	case slices.ContainsFunc(c.Subscribe, func(s Subscription) bool { return !isStorableFilter(s.Filter) }),
+		slices.ContainsFunc(c.Unsubscribe, func(filter string) bool { return !isStorableFilter(filter) }):
+		return invalid("filter", "must be UTF-8 and not empty")
+	}
+	return nil
+}
+
+// Size returns an upper bound of the bytes that the change takes in a command.
+func (c *SessionChange) Size() int {
+	const perChange, perFilter = 96, 16
+	size := perChange + len(c.Owner.Key) + len(c.Owner.ClientID) + len(c.Outdated)
+	for _, s := range c.Subscribe {
+		size += perFilter + len(s.Filter)
+	}
+	for _, filter := range c.Unsubscribe {
+		size += perFilter + len(filter)
+	}
+	return size
+}
+
+func (t *Tables) applyNoteSessions(c *NoteSessions) (res Result) {
+	if err := c.Validate(); err != nil {
+		return refusal(err)
+	}
+	topo, index := t.topo.Load(), t.devices.sessions
+	for i := range c.Changes {
+		change := &c.Changes[i]
+		edit, ok := topo.editSession(t.devices, change)
+		if edit.overLimit {
+			res.Full++
+		}
+		if !ok || !edit.changed {
+			continue
+		}
+		if edit.session.set > index.last {
+			index.addSet(edit.session.set, edit.set)
+		}
+		t.devices.put(change.Owner.Key, edit.row)
+		res.Touched++
+	}
+	return res
+}
+
+// PreviewSession reports whether a change would alter the tables now, and whether its device has a record.
+func (t *Tables) PreviewSession(c *SessionChange) (alters, recorded bool) {
+	edit, ok := t.Topology().editSession(t.rows.Load(), c)
+	return edit.changed, ok
+}
+
+// sessionEdit is a row after a SessionChange.
+type sessionEdit struct {
+	row                row
+	session            StoredSession
+	set                subscriptionSet // of the session, if the change has filters
+	changed, overLimit bool
+}
+
+// editSession computes a change without writing it. ok is false if the device has no record.
+func (t *Topology) editSession(devices *deviceTable, c *SessionChange) (e sessionEdit, ok bool) {
+	r, known := devices.get(c.Owner.Key)
+	slot, ok := t.findSlot(&r, c.Owner.Tenant)
+	if !known || !ok {
+		return e, false
+	}
+	e.row, e.session = r, t.sessionAt(&r, slot)
+	s, home := &e.session, r.homeAt(slot)
+	exists, noted := t.byID[c.At.Cluster] != nil && t.knowsPlace(c.At), t.CarriesFrom(c.At.Cluster, home.Cluster)
+	if c.Connect && exists && (noted || !s.isEmpty()) {
+		t.switchSession(s, c.At, home)
+		if s.Clean = c.Clean; s.Clean || !noted {
+			s.set, s.Complete = 0, s.Clean && noted
+		}
+	}
+	if noted && !s.Clean && t.SharesSessions(s.At, c.At) {
+		e.changeSubscriptions(devices.sessions, c)
+	}
+	for i := range s.Left {
+		if l := &s.Left[i]; t.SharesSessions(l.Place, c.Left) {
+			if c.Outcome != 0 {
+				l.Outcome = c.Outcome
+			}
+			if c.Retained != 0 {
+				l.Retained, l.Outdated = c.Retained, string(c.Outdated)
+			}
+		}
+	}
+	e.row.sessions = r.sessions.with(slot, *s)
+	e.changed = e.row != r
+	return e, true
+}
+
+func (e *sessionEdit) changeSubscriptions(index *sessionIndex, c *SessionChange) {
+	s := &e.session
+	if c.Reset {
+		s.set, s.Complete = 0, true
+	}
+	if len(c.Subscribe)+len(c.Unsubscribe) > 0 {
+		old, _ := index.findSet(s.set)
+		set, bounded := old.change(c)
+		if id, room := index.findID(set); bounded && room {
+			s.set, e.set = id, set
+		} else if e.overLimit = true; len(c.Unsubscribe) > 0 {
+			s.set = 0 // a carry must not bring back a filter that the device has dropped
+		}
+	}
+	s.Complete = s.Complete && !c.Incomplete && !e.overLimit
+}
+
+// switchSession makes to the place of a session.
+func (t *Topology) switchSession(s *StoredSession, to, home Place) {
+	switch {
+	case s.At.Cluster == 0:
+		s.At = to
+	case t.SharesSessions(s.At, to):
+		if s.At.Cluster != to.Cluster || to == home { // any other node that shares sessions is not worth a write
+			s.At = to
+		}
+		if s.phase == phaseDue && t.SharesSessions(to, home) {
+			s.phase = phaseSettled
+		}
+	default:
+		left := LeftPlace{Place: s.At, Outcome: CarryStarted}
+		if s.Clean {
+			left.Outcome = CarryNoSession
+		}
+		s.At, s.phase, s.Left = to, phaseSwitched, append(s.Left, left)
+		if c := t.byID[home.Cluster]; c != nil && c.ID != to.Cluster && c.Spec.Standby != t.byID[to.Cluster].Name {
+			s.phase = phaseDue // its home changed again during the CONNECT
+		}
+	}
+	s.Left = slices.DeleteFunc(s.Left, func(l LeftPlace) bool { return t.SharesSessions(l.Place, to) })
+	for i, l := range s.Left {
+		if l.Outcome.Waiting() && !t.canCarry(l.Place, home.Cluster) && !t.mayReturn(l.Place) {
+			s.Left[i].Outcome = CarryAbandoned
+		}
+	}
+	if len(s.Left) > MaxLeftPlaces {
+		oldest := max(0, slices.IndexFunc(s.Left, func(l LeftPlace) bool { return !l.Outcome.Waiting() }))
+		s.Left = slices.Delete(s.Left, oldest, oldest+1)
+	}
+}
+
+// mayReturn reports whether discovery removed the node of a place, and still expects it back.
+func (t *Topology) mayReturn(p Place) bool {
+	c := t.byID[p.Cluster]
+	return c != nil && slices.ContainsFunc(c.Former, func(n FormerNode) bool { return n.ID == p.Node })
+}
+
+// keepSessions leaves the sessions of a record where they are while its homes change from old to r. revert is the move
+// that is being reverted, if any.
+func (t *Topology) keepSessions(old, r *row, revert MoveID) {
+	if old.sessions == "" && t.carrying == 0 {
+		return
+	}
+	for slot := range 1 + old.others.Len() {
+		was, home := old.homeAt(slot), r.homeAt(slot)
+		if was == home {
+			continue
+		}
+		s := t.sessionAt(old, slot)
+		// A binding only follows its device: the switch may have been written first.
+		bound := home.Node != 0 && revert == 0 && (was.Cluster == home.Cluster || s.At == home)
+		switch {
+		case t.SharesSessions(s.At, home):
+			if s.phase == phaseDue || !bound {
+				s.phase = phaseSettled
+			}
+			if bound || s.At.Cluster != home.Cluster {
+				s.At = home
+			}
+		case t.CarriesFrom(s.At.Cluster, was.Cluster):
+			s.phase = phaseDue
+		default:
+			s = StoredSession{Left: s.Left}
+		}
+		if !bound && !s.isEmpty() {
+			s.revert = revert
+		}
+		r.sessions = r.sessions.with(slot, s)
+	}
+}
+
+func (c *RemoveCluster) features() Features {
+	if c.Force {
+		return FeaturesFourth
+	}
+	return FeaturesFirst
+}

@@ -1,0 +1,46 @@
+package fsm
+
+import (
+	"runtime"
+	"testing"
+)
+
+// BenchmarkSessionMemory reports how much more heap a million similar devices take when their sessions are carried.
+func BenchmarkSessionMemory(b *testing.B) {
+	const devices, batch = 1_000_000, 1000
+	measureHeap := func() float64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return float64(m.HeapAlloc) / devices
+	}
+	connectAll := func(w *world, node NodeName) {
+		at := w.place(node)
+		for from := 0; from < devices; from += batch {
+			bind, notes := &Bind{ByRule: true}, note()
+			for i := range batch {
+				key := string(fleetKey(nil, from+i))
+				bind.Bindings = append(bind.Bindings, Binding{Key: DeviceKey(key), Cluster: at.Cluster, Node: at.Node})
+				c := w.connect(DeviceKey(key), node, "devices/"+key+"/cmd", "devices/"+key+"/config", "all/#")
+				notes.Changes = append(notes.Changes, c.Changes...)
+			}
+			w.must(bind, notes)
+		}
+	}
+	measure := func(clusters ...ClusterName) (noted, moved float64) {
+		empty := measureHeap()
+		w := carrying(b, 0, clusters...)
+		defer runtime.KeepAlive(w)
+		connectAll(w, "w1")
+		noted = measureHeap() - empty
+		connectAll(w, "e1")
+		return noted, measureHeap() - empty
+	}
+	for b.Loop() {
+		plain, plainMoved := measure()
+		noted, moved := measure("west", "east")
+		b.ReportMetric(plain, "B/device-off")
+		b.ReportMetric(noted-plain, "more-B/device")
+		b.ReportMetric(moved-plainMoved, "more-B/moved-device")
+	}
+}

@@ -1,0 +1,94 @@
+package fsm
+
+import (
+	"encoding/binary"
+	"maps"
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+// Bounds of noted subscriptions. A device beyond them counts as one whose subscriptions are unknown.
+const (
+	MaxSubscriptions        = 256      // of one device
+	MaxSubscriptionBytes    = 32 << 10 // of one device
+	MaxSubscriptionSets     = 100_000  // distinct ones in all
+	MaxSubscriptionSetBytes = 32 << 20 // of all distinct sets
+)
+
+// Subscription is a topic filter that a broker granted.
+type Subscription struct {
+	Filter  string `cbor:"1,keyasint"`
+	Options byte   `cbor:"2,keyasint,omitempty"` // MQTT 5.0 §3.8.3.1; the two lowest bits are the QoS
+	ID      uint32 `cbor:"3,keyasint,omitempty"` // subscription identifier, 0 for none
+}
+
+// subscriptionSet is a sorted list of subscriptions in which placeholders stand for the device, so that similar devices
+// have equal sets. An entry is options, identifier and length as uvarints, then the filter.
+type subscriptionSet string
+
+// setID stands for a subscriptionSet in device records. It is never reused; 0 is the empty set.
+type setID uint64
+
+// The placeholders never occur in UTF-8, so no filter can contain them.
+const (
+	keyByte      = "\xff"
+	clientIDByte = "\xfe"
+)
+
+func isStorableFilter(filter string) bool { return filter != "" && utf8.ValidString(filter) }
+
+// generalize replaces the names of a device in a filter by placeholders.
+func (o SessionOwner) generalize(filter string) string {
+	return replaceWord(replaceWord(filter, string(o.Key), keyByte), o.ClientID, clientIDByte)
+}
+
+// replaceWord prefers whole topic levels, so that the key "1" leaves "v1/devices/1" similar to its neighbours.
+func replaceWord(filter, word, placeholder string) string {
+	if word == "" {
+		return filter
+	}
+	if padded, level := "/"+filter+"/", "/"+word+"/"; strings.Contains(padded, level) {
+		padded = strings.ReplaceAll(padded, level, "/"+placeholder+"/")
+		return padded[1 : len(padded)-1]
+	}
+	return strings.ReplaceAll(filter, word, placeholder)
+}
+
+func (s subscriptionSet) decode() (list []Subscription) {
+	for u := uvarints(s); u != ""; {
+		list = append(list, Subscription{Options: byte(u.next()), ID: uint32(u.next()), Filter: u.nextString()})
+	}
+	return list
+}
+
+// expand returns the subscriptions of one device.
+func (s subscriptionSet) expand(o SessionOwner) []Subscription {
+	list := s.decode()
+	for i := range list {
+		filter := strings.ReplaceAll(list[i].Filter, keyByte, string(o.Key))
+		list[i].Filter = strings.ReplaceAll(filter, clientIDByte, o.ClientID)
+	}
+	return list
+}
+
+// change returns the set after a change. ok is false if the result exceeds the bounds of one device.
+func (s subscriptionSet) change(c *SessionChange) (_ subscriptionSet, ok bool) {
+	byFilter := map[string]Subscription{}
+	for _, sub := range s.decode() {
+		byFilter[sub.Filter] = sub
+	}
+	for _, filter := range c.Unsubscribe {
+		delete(byFilter, c.Owner.generalize(filter))
+	}
+	for _, sub := range c.Subscribe {
+		byFilter[c.Owner.generalize(sub.Filter)] = sub
+	}
+	var b []byte
+	for _, filter := range slices.Sorted(maps.Keys(byFilter)) {
+		sub := byFilter[filter]
+		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(sub.Options)), uint64(sub.ID))
+		b = append(binary.AppendUvarint(b, uint64(len(filter))), filter...)
+	}
+	return subscriptionSet(b), len(byFilter) <= MaxSubscriptions && len(b) <= MaxSubscriptionBytes
+}
