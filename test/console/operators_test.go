@@ -110,7 +110,7 @@ func TestRules(t *testing.T) {
 				})
 			}
 			order("pumps", "lab", "old")
-			b.do("reach the first rule", chromedp.Focus("[data-name=pumps] .handle"))
+			b.do("reach the first rule", chromedp.Evaluate[chromedp.Void](`document.querySelector('[data-name=pumps] .handle').focus()`))
 			b.presses(kb.ArrowDown)
 			order("lab", "pumps", "old")
 			b.sees("pumps is now 2 of 3")

@@ -128,6 +128,7 @@ function show(title, text, end) {
   const id = 'dialog-' + ++ids, opener = document.activeElement
   const dialog = h('dialog', { 'aria-labelledby': id, onclose: () => {
     dialog.remove()
+    if (document.activeElement !== document.body) return // this event comes late: the person may have gone on
     if (!opener.isConnected) (namesake(document, opener) || document.querySelector('h1'))?.focus() // the page has changed meanwhile
   } }, h('h2', { id }, title), text ? h('div', { class: 'text' }, [text].flat().map(t => typeof t === 'string' ? h('p', t) : t)) : null,
     end(() => dialog.close()))

@@ -21,8 +21,9 @@ export async function open(page) {
   let rules = []
 
   async function load() {
+    const { items } = await page.get('/v1/rules')
     if (list.querySelector('.moving')) return
-    rules = (await page.get('/v1/rules')).items
+    rules = items
     const focused = document.activeElement?.closest('.rules li')?.dataset.name
     replace(list, rules.length ? rules.map(row) : h('p', { class: 'muted empty' }, 'There is no rule. Devices go where they are recorded, and the policy decides about unknown ones.'))
     if (focused) [...list.children].find(li => li.dataset.name === focused)?.querySelector('.handle')?.focus()
