@@ -53,6 +53,8 @@ type Options struct {
 	Certificates Certificates
 	// ClusterChecker may be nil: then a check finds nothing that the tables do not refuse.
 	ClusterChecker ClusterChecker
+	// Adopter may be nil: then no cluster can be adopted.
+	Adopter Adopter
 	// Rules may be nil: then no rule is found to be hidden, and a dry run counts no devices.
 	Rules Rules
 	// Moves may be nil: then there are none, and none can be started.
@@ -93,6 +95,7 @@ type API struct {
 	series        Series         // may be nil
 	certificates  Certificates   // may be nil
 	checker       ClusterChecker // may be nil
+	adopter       Adopter        // may be nil
 	stored        StoredSessions // may be nil
 	rules         Rules          // may be nil
 	moves         Moves          // may be nil
@@ -161,6 +164,7 @@ func New(o Options) (*API, error) {
 		config: o.Config, tables: o.Tables, proposer: o.Proposer, gateways: o.Gateways, router: o.Router, commander: o.Commander, sessions: o.Sessions, drainer: o.Drainer, remover: o.Remover,
 		fleetHealth: o.FleetHealth, ruleEffects: o.RuleEffects,
 		freshness: o.Freshness, snapshots: o.Snapshots, nodeFailures: o.NodeFailures, alarms: o.Alarms, connections: o.Connections, events: o.Events, stored: o.StoredSessions,
+		adopter:      o.Adopter,
 		certificates: o.Certificates, checker: o.ClusterChecker, series: o.Series, rules: o.Rules, moves: o.Moves,
 		checkIdentity: o.CheckIdentity, ready: o.Ready, log: o.Logger, audit: o.Audit, gatherer: o.Gatherer,
 		metrics: NewMetrics(o.Registerer), now: time.Now, mux: chi.NewMux(), listen: o.Listen,
@@ -198,6 +202,7 @@ func (a *API) routes() error {
 	a.registerToken()
 	a.registerClusters()
 	a.registerClusterCheck()
+	a.registerAdopt()
 	a.registerNodes()
 	a.registerRules()
 	a.registerMoves()

@@ -38,7 +38,7 @@ func TestMisuse(t *testing.T) {
 		{[]string{"gateway", "list", "--limit", "3", "--all"}, "[all limit] were all set"},
 		{[]string{"cluster", "node"}, "turnout: cluster node: must be followed by one of: list, drain, undrain, remove"},
 		{[]string{"cluster", "add"}, "turnout: cluster add: accepts 1 arg(s), received 0; usage: turnout cluster add NAME [flags]"},
-		{[]string{"cluster", "add", "x", "--driver", "hivemq"}, `--driver" flag: must be emqx or static`},
+		{[]string{"cluster", "add", "x", "--driver", "hivemq"}, `--driver" flag: must be emqx or emqx4 or rabbitmq or vernemq or dns or static`},
 		{[]string{"cluster", "add", "x", "--node", "a"}, "--node must be NAME=HOST:PORT"},
 		{[]string{"cluster", "add", "x", "--node", "=h:1"}, "--node must be NAME=HOST:PORT"},
 		{[]string{"cluster", "add", "x", "--node", "a=h:1", "--node", "a=h:2"}, "--node: the same node is given more than once"},
@@ -196,7 +196,7 @@ func TestCompletion(t *testing.T) {
 		{"policy set ", "refuse cluster weighted least_loaded ask :4"},
 		{"policy set cluster ", "lab west :4"},
 		{"gateway remove ", "1-1 gw-1 1-2 gw-2 :4"},
-		{"cluster add x --driver ", "emqx static :4"},
+		{"cluster add x --driver ", "emqx emqx4 rabbitmq vernemq dns static :4"},
 		{"status --output ", "table json :4"},
 	}
 	for _, tc := range tests {

@@ -15,7 +15,8 @@ import (
 
 func (a *app) clusterCommand() *cobra.Command {
 	return group("cluster", "Broker clusters and their nodes",
-		a.clusterAdd(), a.clusterSet(), a.clusterList(), a.clusterShow(), a.clusterRemove(), a.clusterRebalance(), a.clusterNodeCommand())
+		a.clusterAdd(), a.clusterSet(), a.clusterList(), a.clusterShow(), a.clusterRemove(), a.clusterRebalance(), a.clusterNodeCommand(),
+		a.clusterAdopt())
 }
 
 // clusterFlags describe a broker cluster.
@@ -35,14 +36,16 @@ func (a *app) clusterAdd() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "add NAME",
 		Short: "Add a broker cluster",
-		Long: `Add a broker cluster. With --driver emqx, the gateways find its nodes through the management URLs, and --node sets the address of a
-node that devices must reach elsewhere. With --driver static, the nodes are those given with --node.
+		Long: `Add a broker cluster. With --management-url, the gateways find its nodes by themselves, and --node sets the address of a
+node that devices must reach elsewhere. They recognise EMQX 4, 5 and 6, RabbitMQ and VerneMQ, and one URL is enough. For other
+brokers, give a DNS name as dns://NAME[:PORT] or dns://_SERVICE._tcp.NAME, or list the nodes with --node alone.
 
 The gateway first tests files, credentials, URLs and nodes. If the settings cannot work, it stores nothing; --force stores them without
 a test. A broker that is not up yet is only a warning.
 
 --management-url is the URL of the brokers. The URL of the gateway is TURNOUT_URL or --gateway-url.`,
 		Example: `  turnout cluster add west --management-url http://10.20.0.1:18083 --credential file:/run/secrets/west --channel emqx
+  turnout cluster add pods --management-url dns://_mqtt._tcp.hivemq.iot.svc.cluster.local
   turnout cluster add lab --node a=10.30.0.1:1883 --node b=10.30.0.2:1883 --channel mqtt`,
 		Args: cobra.ExactArgs(1),
 	}
@@ -58,7 +61,7 @@ a test. A broker that is not up yet is only a warning.
 			return err
 		}
 		if !*force {
-			if err := a.checkSpec(ctx, c, cl, args[0], spec); err != nil {
+			if err := a.checkSpec(ctx, c, cl, args[0], &spec); err != nil {
 				return err
 			}
 		}
@@ -104,7 +107,7 @@ changes one address. The change is refused if somebody else changed the cluster 
 			return err
 		}
 		if !*force {
-			if err := a.checkSpec(ctx, c, cl, args[0], spec); err != nil {
+			if err := a.checkSpec(ctx, c, cl, args[0], &spec); err != nil {
 				return err
 			}
 		}
@@ -121,8 +124,10 @@ changes one address. The change is refused if somebody else changed the cluster 
 func addClusterFlags(c *cobra.Command) *clusterFlags {
 	k := &clusterFlags{}
 	f := c.Flags()
-	choiceFlag(c, &k.driver, "driver", "", "how gateways find the nodes (default for a new cluster: emqx, or static with --node and without --management-url)", "emqx", "static")
-	f.StringArrayVar(&k.urls, "management-url", nil, "`URL` of the brokers' management API, tried in order; may be repeated")
+	choiceFlag(c, &k.driver, "driver", "",
+		"how gateways find the nodes (default for a new cluster: the product at --management-url, or static without one)",
+		"emqx", "emqx4", "rabbitmq", "vernemq", "dns", "static")
+	f.StringArrayVar(&k.urls, "management-url", nil, "`URL` of the brokers' management API, or dns://NAME; tried in order; may be repeated")
 	f.Var(f.Lookup("management-url").Value, "url", "the same as --management-url; for the `URL` of a gateway use --gateway-url")
 	f.StringArrayVar(&k.nodes, "node", nil, "address of a node for MQTT as `NAME=HOST:PORT`; may be repeated")
 	f.StringVar(&k.credential, "credential", "", "`REFERENCE` to the key:secret of the management API: env:NAME or file:/path, read on every gateway")

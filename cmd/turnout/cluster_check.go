@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,25 +17,27 @@ import (
 // stand in their way.
 var checkedFlags = []string{
 	"driver", "management-url", "url", "management-ca", "credential", "node", "port", "channel", "channel-url", "channel-credential",
-	"tls", "tls-server-name", "tls-ca", "tls-insecure", "proxy-protocol",
+	"tls", "tls-server-name", "tls-ca", "tls-insecure", "tls-cert", "tls-key", "proxy-protocol",
 }
 
 func addForceFlag(c *cobra.Command) *bool {
 	return c.Flags().Bool("force", false, "store the settings without testing them")
 }
 
-// checkSpec has the gateway test the settings. What may pass is a warning; what cannot work is an error.
-func (a *app) checkSpec(ctx context.Context, c *cobra.Command, cl *client.Client, name string, spec client.ClusterSpec) error {
+// checkSpec has the gateway test the settings and choose a missing driver.
+// What may pass is a warning; what cannot work is an error.
+func (a *app) checkSpec(ctx context.Context, c *cobra.Command, cl *client.Client, name string, spec *client.ClusterSpec) error {
 	if !slices.ContainsFunc(checkedFlags, c.Flags().Changed) {
 		return nil
 	}
-	check, err := cl.CheckCluster(ctx, name, spec)
+	check, err := cl.CheckCluster(ctx, name, *spec)
 	if err != nil {
 		return nil // an older gateway cannot check; any other reason comes again with the write
 	}
+	spec.Driver = cmp.Or(spec.Driver, check.Driver)
 	var wrong []string
 	for _, f := range check.Findings {
-		text := subject(f.Location, spec) + f.Message
+		text := subject(f.Location, *spec) + f.Message
 		if f.Wrong {
 			wrong = append(wrong, text)
 		} else {

@@ -12,6 +12,7 @@ import (
 type upstreamFlags struct {
 	tls, insecure          bool
 	serverName, ca, header string
+	cert, key              string
 	connects, nodeConnects uint32
 }
 
@@ -21,6 +22,10 @@ func (k *upstreamFlags) add(c *cobra.Command) {
 	f.StringVar(&k.serverName, "tls-server-name", "", "server `NAME` to request and verify (default: the host of the node's address)")
 	f.StringVar(&k.ca, "tls-ca", "", "`REFERENCE` to the CA certificates to trust instead of the system's, in PEM: env:NAME or file:/path, read on every gateway")
 	f.BoolVar(&k.insecure, "tls-insecure", false, "do not verify the certificates of the nodes")
+	f.StringVar(&k.cert, "tls-cert", "", "`REFERENCE` to the client certificate that gateways present to the nodes, "+
+		"in PEM: env:NAME or file:/path; '' removes it. Warning: a broker that takes identities from certificates "+
+		"gives every client the gateway's rights")
+	f.StringVar(&k.key, "tls-key", "", "`REFERENCE` to the private key of --tls-cert; both reload when they change")
 	choiceFlag(c, &k.header, "proxy-protocol", "", "PROXY protocol header that tells a node the address of the device", "v2", "none")
 	f.Uint32Var(&k.connects, "connects-per-second", 0, "maximum `NUMBER` of CONNECTs that all gateways together send to the cluster per second; 0 means no limit")
 	f.Uint32Var(&k.nodeConnects, "node-connects-per-second", 0, "maximum `NUMBER` of CONNECTs to each node per second; 0 means no limit")
@@ -38,6 +43,15 @@ func (k *upstreamFlags) layOver(spec *client.ClusterSpec, changed func(string) b
 	}
 	if slices.ContainsFunc([]string{"tls-server-name", "tls-ca", "tls-insecure"}, changed) && spec.TLS == nil {
 		return usageError("--tls-server-name, --tls-ca and --tls-insecure need --tls")
+	}
+	if (changed("tls-cert") || changed("tls-key")) && spec.TLS == nil {
+		return usageError("--tls-cert and --tls-key need --tls")
+	}
+	if changed("tls-cert") {
+		spec.TLS.Cert = k.cert
+	}
+	if changed("tls-key") || changed("tls-cert") && k.cert == "" {
+		spec.TLS.Key = k.key
 	}
 	if changed("tls-server-name") {
 		spec.TLS.ServerName = k.serverName
@@ -67,6 +81,9 @@ func (k *upstreamFlags) layOver(spec *client.ClusterSpec, changed func(string) b
 func upstreamFields(s client.ClusterSpec) (fields []field) {
 	if t := s.TLS; t != nil {
 		fields = append(fields, field{"tls", "yes"}, field{"tls server name", t.ServerName}, field{"tls ca", t.CA}, field{"tls insecure", yes(t.Insecure)})
+		if t.Cert != "" {
+			fields = append(fields, field{"tls cert", t.Cert}, field{"tls key", t.Key})
+		}
 	}
 	if s.ProxyProtocol != "" {
 		fields = append(fields, field{"proxy protocol", s.ProxyProtocol})

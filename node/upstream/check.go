@@ -14,6 +14,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
+	"github.com/turnout-mqtt/turnout/proxy/dial"
 )
 
 const (
@@ -89,6 +90,8 @@ func checkReferences(spec *fsm.ClusterSpec) (found []Finding) {
 	if spec.TLS != nil {
 		_, err = driver.ReadCA(spec.TLS.CA)
 		refuse("tls.ca", err)
+		_, err = dial.ReadKeyPair(spec.TLS.Cert, spec.TLS.Key)
+		refuse("tls.cert", err)
 	}
 	return found
 }
@@ -143,8 +146,10 @@ func (c *Checker) checkURL(ctx context.Context, h *driver.HTTPClient, spec fsm.C
 		f.Wrong = true
 	case driver.ClassBadAnswer, driver.ClassUnreachable:
 		f.Wrong = driver.ClassOf(err) == driver.ClassBadAnswer || strings.HasSuffix(f.Text, driver.PlainPort)
-		if base, err := url.Parse(raw); err == nil && base.Scheme == "http" && c.speaksTLS(ctx, base) {
+		if base, bad := url.Parse(raw); bad == nil && base.Scheme == "http" && c.speaksTLS(ctx, base) {
 			f = Finding{Text: "the server uses TLS on this port; write https:// instead of http://", Wrong: true}
+		} else if driver.ClassOf(err) == driver.ClassBadAnswer && spec.HasManagementAPI() {
+			f.Text = c.explainBadAnswer(ctx, h, spec, f.Text)
 		}
 	}
 	return f, nil

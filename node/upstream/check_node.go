@@ -17,7 +17,7 @@ func (c *Checker) checkNode(ctx context.Context, spec *fsm.ClusterSpec, address 
 	step, err := probeNode(first, c.guard, wanted, spec.TLS, address)
 	cancel()
 	switch driver.ClassOf(err) {
-	case "", driver.ClassNoCredential: // checkReferences has reported the CA
+	case "", driver.ClassNoCredential: // checkReferences has reported the file
 		return Finding{}
 	case driver.ClassRefusedAddress: // upstream.allow is not about devices
 		return Finding{Text: "not tested, because upstream.allow does not include this address; devices are relayed there all the same"}

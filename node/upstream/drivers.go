@@ -6,8 +6,12 @@ import (
 	"slices"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/dns"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 	"github.com/turnout-mqtt/turnout/node/upstream/emqx"
+	"github.com/turnout-mqtt/turnout/node/upstream/emqx4"
+	"github.com/turnout-mqtt/turnout/node/upstream/rabbitmq"
+	"github.com/turnout-mqtt/turnout/node/upstream/vernemq"
 )
 
 // driverTable has the drivers by the name that a spec gives as its driver, or as the kind of its channel.
@@ -15,8 +19,12 @@ type driverTable map[string]driver.Factory
 
 func builtinDrivers() driverTable {
 	return driverTable{
-		fsm.DriverStatic: func(spec fsm.ClusterSpec, _ *driver.HTTPClient) driver.Driver { return staticDriver{spec} },
-		fsm.DriverEMQX:   emqx.New,
+		fsm.DriverStatic:   func(spec fsm.ClusterSpec, _ *driver.HTTPClient) driver.Driver { return staticDriver{spec} },
+		fsm.DriverEMQX:     emqx.New,
+		fsm.DriverEMQX4:    emqx4.New,
+		fsm.DriverRabbitMQ: rabbitmq.New,
+		fsm.DriverVerneMQ:  vernemq.New,
+		fsm.DriverDNS:      dns.New,
 	}
 }
 
@@ -58,4 +66,10 @@ func (d staticDriver) Members(_ context.Context, stored []fsm.Node) ([]driver.Me
 	}
 	slices.SortFunc(out, func(a, b driver.Member) int { return cmp.Compare(a.Name, b.Name) })
 	return out, nil
+}
+
+// ClientLister returns the driver of a cluster if it can list sessions, and otherwise nil.
+func (c *Commander) ClientLister(cluster *fsm.Cluster) driver.ClientLister {
+	d, _ := c.drivers.newDriver(c.http.SpecOf(cluster), c.http).(driver.ClientLister)
+	return d
 }

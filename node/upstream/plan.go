@@ -165,6 +165,10 @@ func (p *planner) missing(listed map[fsm.NodeName]bool) {
 			p.remove(n, "taken out of the address table")
 			continue
 		}
+		silent := p.in.Probes[n.Name] == ProbeSilent || p.in.Probes[n.Name] == ProbeGone
+		if spec.Driver == fsm.DriverDNS && !silent && p.in.Misses[n.Name] < spec.RemoveAfter {
+			continue // DNS has no second opinion, and some servers answer with a changing part of the records
+		}
 		switch p.in.Probes[n.Name] {
 		case ProbeSilent, ProbeGone:
 			if p.in.Probes[n.Name] == ProbeGone && p.in.Misses[n.Name] >= spec.RemoveAfter {
@@ -180,6 +184,10 @@ func (p *planner) missing(listed map[fsm.NodeName]bool) {
 		p.suspect(n, spec)
 	}
 	quota := Quota(len(p.in.Cluster.Nodes))
+	if spec.Driver == fsm.DriverDNS {
+		// A rolling restart replaces all addresses of a service. Held for an operator, they would fill the table.
+		gone = gone[:min(len(gone), max(0, quota-p.in.Removed))]
+	}
 	if len(gone) > 0 && len(gone)+p.in.Removed > quota {
 		for _, n := range gone {
 			p.suspect(n, spec)

@@ -8,6 +8,9 @@ import (
 // outvoted returns how many missing members answer MQTT, if those are more than the running ones of the answer; otherwise 0. Then the answer comes from a
 // node that left its cluster, and no other management URL knew better.
 func (p *planner) outvoted() int {
+	if !p.in.Cluster.Spec.HasManagementAPI() {
+		return 0 // no node has answered
+	}
 	stayed, running := 0, 0
 	addresses := map[string]bool{}
 	for _, m := range p.in.Answer {

@@ -21,6 +21,8 @@ func probeMQTT(ctx context.Context, g *driver.Guard, spec *fsm.ClusterSpec, addr
 		return ProbeAnswered
 	case driver.ClassOf(err) == driver.ClassRefusedAddress:
 		return ProbeRefused
+	case driver.ClassOf(err) == driver.ClassNoCredential: // this gateway's fault, not the node's
+		return ProbeNone
 	}
 	return ProbeSilent
 }
@@ -32,9 +34,11 @@ func wayOf(spec *fsm.ClusterSpec) way {
 	return way{spec.TLS != nil, spec.ProxyProtocol != fsm.ProxyNone}
 }
 
-// unverified returns TLS settings that ask for the cluster's server name and accept any certificate.
+// unverified returns the cluster's TLS settings, changed to accept any certificate.
 func unverified(spec *fsm.ClusterSpec) *fsm.UpstreamTLS {
-	return &fsm.UpstreamTLS{Insecure: true, ServerName: cmp.Or(spec.TLS, &fsm.UpstreamTLS{}).ServerName}
+	t := *cmp.Or(spec.TLS, &fsm.UpstreamTLS{})
+	t.CA, t.Insecure = "", true
+	return &t
 }
 
 // probeNode probes through the guard. The error is of type *Error if there was no connection or the CA cannot be read;

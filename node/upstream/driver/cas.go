@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"maps"
@@ -8,13 +9,49 @@ import (
 	"sync"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/dial"
 )
 
-// CACache keeps the last good CAs of each reference, so that a damaged file stops neither discovery nor commands.
+// CACache keeps the last good CAs and client certificates, so that a damaged file stops neither discovery nor commands.
 // The zero value is ready, and any goroutine may use it.
 type CACache struct {
 	mu       sync.Mutex
 	lastGood map[string]*x509.CertPool
+	pairs    map[[2]string]*tls.Certificate // by the references of certificate and key
+}
+
+// TLSConfig is dial.TLSConfig with the last good CAs and client certificate.
+func (c *CACache) TLSConfig(spec fsm.UpstreamTLS, address string) (*tls.Config, error) {
+	roots, err := c.Read(spec.CA)
+	if err != nil {
+		return nil, err
+	}
+	pair, err := c.reloadKeyPair([2]string{spec.Cert, spec.Key})
+	if pair == nil && err != nil {
+		return nil, err
+	}
+	config, err := dial.TLSConfig(&fsm.UpstreamTLS{ServerName: spec.ServerName, Insecure: spec.Insecure}, address)
+	if err != nil {
+		return nil, err
+	}
+	config.RootCAs = roots
+	dial.PresentCertificate(config, pair)
+	return config, nil
+}
+
+// reloadKeyPair returns the last good pair, if any, even with an error. The files do not match while they are replaced.
+func (c *CACache) reloadKeyPair(refs [2]string) (*tls.Certificate, error) {
+	pair, err := dial.ReadKeyPair(refs[0], refs[1])
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if pair == nil {
+		return c.pairs[refs], err
+	}
+	if c.pairs == nil {
+		c.pairs = map[[2]string]*tls.Certificate{}
+	}
+	c.pairs[refs] = pair
+	return pair, nil
 }
 
 // Read is [ReadCA], but fails only if the reference has never been usable.
@@ -46,10 +83,11 @@ func (c *CACache) reloadReference(ref string) (*x509.CertPool, error) {
 func (c *CACache) Files(tables *fsm.Tables) func(each func(what string, reload func() error, paths ...string)) {
 	return func(each func(string, func() error, ...string)) {
 		used := map[string]fsm.ClusterName{}
+		usedPairs := map[[2]string]bool{}
 		for _, cluster := range tables.Topology().Clusters {
 			used[cluster.Spec.ManagementCA] = cluster.Name
 			if t := cluster.Spec.TLS; t != nil {
-				used[t.CA] = cluster.Name
+				used[t.CA], usedPairs[[2]string{t.Cert, t.Key}] = cluster.Name, true
 			}
 		}
 		for ref, cluster := range used {
@@ -62,8 +100,12 @@ func (c *CACache) Files(tables *fsm.Tables) func(each func(what string, reload f
 				}, path)
 			}
 		}
+		for refs := range usedPairs {
+			_, _ = c.reloadKeyPair(refs) // the device listeners report a damaged one
+		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
+		maps.DeleteFunc(c.pairs, func(refs [2]string, _ *tls.Certificate) bool { return !usedPairs[refs] })
 		maps.DeleteFunc(c.lastGood, func(ref string, _ *x509.CertPool) bool { return used[ref] == "" })
 	}
 }

@@ -45,7 +45,7 @@ func ReadCredential(ref string) (Credential, error) {
 	}
 	key, secret, ok := strings.Cut(text, ":")
 	if !ok || key == "" || strings.IndexFunc(text, unicode.IsControl) >= 0 {
-		return Credential{}, ReferenceError(ref, errors.New("does not hold one line of the form key:secret"))
+		return Credential{}, ReferenceError(ref, errors.New("does not hold one line of the form key:secret (VerneMQ: the key and a colon)"))
 	}
 	return Credential{Key: key, Secret: secret}, nil
 }

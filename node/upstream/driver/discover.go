@@ -159,12 +159,9 @@ func CheckMembers(listed []Member) (members []Member, err error) {
 	return members, nil
 }
 
-// StateOf returns the state of a node that is listed as running or not. nil means that the answer does not say.
-func StateOf(running *bool) fsm.NodeState {
-	switch {
-	case running == nil:
-		return fsm.NodeSuspect
-	case *running:
+// StateOf returns the state of a node that is listed as running or not.
+func StateOf(running bool) fsm.NodeState {
+	if running {
 		return fsm.NodeUp
 	}
 	return fsm.NodeDown

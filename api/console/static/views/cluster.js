@@ -5,9 +5,10 @@ import { ago, count, number } from '../format.js'
 import { ask } from '../form.js'
 import { follow } from '../live.js'
 import { go } from '../main.js'
-import { at, button, facts, head, notice, partial, section, status, table } from '../ui.js'
+import { at, button, facts, head, notice, partial, section, sentence, status, table } from '../ui.js'
 import { nodeState, onStandby, troubleText } from '../words.js'
-import { askCluster } from './clusterform.js'
+import { askAdoption } from './adopt.js'
+import { askCluster, products } from './clusterform.js'
 import { sessionsOf } from './clusters.js'
 
 const closing = [
@@ -30,6 +31,7 @@ export async function open(page, { cluster: name }) {
   page.element.append(head(name, { note: h('a', { href: at`/clusters` }, 'All clusters'), actions: [
     button('Move devices', () => go(at`/moves/new` + '?from=' + encodeURIComponent(name)), { role: 'operate' }),
     button('Rebalance', () => go(at`/moves/new` + '?kind=rebalance&from=' + encodeURIComponent(name)), { role: 'operate' }),
+    button('Adopt clients', () => askAdoption(name, load), { role: 'admin' }),
     button('Change', change, { role: 'admin' }),
     button('Remove', remove, { role: 'admin' }),
   ] }), problems, section('Nodes', nodes), section('Settings', settings))
@@ -51,8 +53,11 @@ export async function open(page, { cluster: name }) {
     replace(problems, seen.length ? h('div', { class: 'health' }, h('ul', seen)) : null, partial(failures))
     const s = cluster.spec
     replace(settings, facts([
-      ['Nodes', s.driver === 'static' ? 'from a list' : 'found by the management API of EMQX'], ['Management', (s.management_urls || []).join(', ')], ['API key', s.credential],
-      ['To the nodes', s.tls ? 'TLS' : 'plain TCP'], ['Commands', s.channel?.kind ? `over ${s.channel.kind === 'mqtt' ? 'MQTT' : 'the management API'}, topic ${s.channel.topic}` : 'none'],
+      ['Nodes', { static: 'from a list', dns: 'found in DNS' }[s.driver] ||
+        `found by the management API of ${products[s.driver] || s.driver}`],
+      ['Management', (s.management_urls || []).join(', ')], ['API key', s.credential],
+      ['To the nodes', s.tls ? 'TLS' : 'plain TCP'], ['Client certificate', s.tls?.cert],
+      ['Commands', s.channel?.kind ? `over ${s.channel.kind === 'mqtt' ? 'MQTT' : 'the management API'}, topic ${s.channel.topic}` : 'none'],
       ['Devices', count(cluster.devices, 'record') + (s.max_devices ? ` of at most ${number(s.max_devices)}` : '')],
       ['Connects', s.connects_per_second ? `at most ${number(s.connects_per_second)} a second` : null], ['Weight', number(s.weight ?? 1)], ['Standby', s.standby && h('a', { href: at`/clusters/${s.standby}` }, s.standby)],
     ]))
@@ -62,7 +67,8 @@ export async function open(page, { cluster: name }) {
     const others = all.filter(n => n.name !== node.name && n.state === 'up' && !n.draining)
     ask({
       title: `Drain ${node.name}`, action: 'Drain', kind: 'danger',
-      text: ['It gets no new devices, and those that it has go to the other nodes.', others.length ? null : h('p', status('warn', 'No other node is up. Its sessions stay until there is one.'))],
+      text: ['It gets no new devices, and those that it has go to the other nodes.', others.length ? null : h('p', status('warn', 'No other node is up. Its sessions stay until there is one.')),
+        node.stop_warning ? h('p', status('warn', 'Warning'), ' ', sentence(node.stop_warning)) : null],
       fields: [{ name: 'mode', label: 'Sessions on it', type: 'select', options: closing, at: 'body.close.mode' },
         { name: 'per_second', label: 'Sessions to end each second', type: 'number', at: 'body.close.per_second', when: v => v.mode !== 'next_connect', hint: 'Empty: as many as the settings of the gateways allow' }],
       submit: v => patch(node, { draining: true, close: v.mode === 'next_connect' ? undefined : { mode: v.mode, per_second: v.per_second || undefined } }, `${node.name} drains`),

@@ -2,19 +2,26 @@
 import { call, url } from '../api.js'
 import { ask } from '../form.js'
 
+/** The drivers that use a management API. @type {Record<string, string>} */
+export const products = { emqx: 'EMQX 5 or 6', emqx4: 'EMQX 4', rabbitmq: 'RabbitMQ', vernemq: 'VerneMQ' }
+
 // askCluster asks for them, has the gateway test them, and stores them. Then it calls done with the name. old is the cluster to change, or nothing; others are
 // the names of all clusters.
 export function askCluster(old, others, done) {
   const was = old?.spec || { driver: 'emqx', channel: { kind: 'emqx' } }
-  const emqx = v => (old ? was : v).driver === 'emqx', tls = v => v.tls !== ''
+  const byURL = v => (old ? was : v).driver !== 'static', tls = v => v.tls !== ''
+  let recognised = '' // the driver that the last check found
   // What the dialog does not ask for stays as it is. An empty field means the default.
   const spec = v => {
-    const kind = emqx(v) ? v.channel : v.listed_channel
+    const driver = old ? was.driver : v.driver || recognised
+    const chosen = byURL(v) ? v.channel : v.listed_channel
+    const kind = chosen === 'emqx' && driver !== 'emqx' && !was.channel?.url ? 'mqtt' : chosen
     return {
-      ...old ? was : { driver: v.driver },
-      ...emqx(v) ? { management_urls: v.management_urls.split(/\s+/), credential: v.credential || undefined, management_ca: v.management_ca || undefined } : { addresses: addresses(v.addresses) },
+      ...old ? was : { driver: driver || undefined },
+      ...byURL(v) ? { management_urls: v.management_urls.split(/\s+/), credential: v.credential || undefined, management_ca: v.management_ca || undefined } : { addresses: addresses(v.addresses) },
       channel: kind === (was.channel?.kind || '') && old ? was.channel : kind ? { ...was.channel, url: undefined, kind } : undefined,
-      tls: tls(v) ? { server_name: v.server_name || undefined, ca: v.ca || undefined, insecure: v.tls === 'any' || undefined } : undefined,
+      tls: tls(v) ? { server_name: v.server_name || undefined, ca: v.ca || undefined, insecure: v.tls === 'any' || undefined,
+        cert: v.cert || undefined, key: v.key || undefined } : undefined,
       ...old ? Object.fromEntries(numbers.map(({ name }) => [name, v[name] === '' ? undefined : v[name]])) : {},
       ...old ? { standby: v.standby || undefined } : {},
     }
@@ -24,22 +31,33 @@ export function askCluster(old, others, done) {
     title: old ? `Change ${old.name}` : 'Add a cluster', action: old ? 'Change' : 'Add', text: 'The gateway tests the settings before it stores them.',
     fields: [
       old ? null : { name: 'name', label: 'Name', at: 'path.cluster', required: true, hint: 'Lower-case letters, digits and hyphens' },
-      old ? null : { name: 'driver', label: 'Nodes', type: 'select', options: [{ value: 'emqx', label: 'found by the EMQX API' }, { value: 'static', label: 'from a list' }] },
-      { name: 'management_urls', label: 'URL of the management API', value: was.management_urls?.join(' '), placeholder: 'http://emqx.internal:18083', when: emqx, required: true, hint: 'Several with spaces between them: if one does not answer, the next is asked' },
-      { name: 'credential', label: 'Where the gateways find the API key', value: was.credential, placeholder: 'file:/etc/turnout/west.key', when: emqx, hint: 'env:NAME or file:/path with key:secret, readable on every gateway. Never the key itself' },
-      { name: 'management_ca', label: 'Authority of the management API', value: was.management_ca, placeholder: 'file:/etc/turnout/ca.pem', when: v => emqx(v) && /https:/.test(v.management_urls), hint: 'Empty: those of the system' },
-      { name: 'addresses', label: 'Addresses of the nodes', type: 'textarea', rows: 3, value: Object.entries(was.addresses || {}).map(pair => pair.join('=')).join('\n'), when: v => !emqx(v), required: true, hint: 'One a line: w1=10.0.0.1:1883' },
-      { name: 'channel', label: 'Commands to devices', type: 'select', at: 'body.channel', options: [{ value: '', label: 'none' }, { value: 'emqx', label: 'over the EMQX API' }, { value: 'mqtt', label: 'over MQTT' }], value: was.channel?.kind || '', when: emqx },
-      { name: 'listed_channel', label: 'Commands to devices', type: 'select', at: 'body.channel', options: [{ value: '', label: 'none' }, { value: 'mqtt', label: 'over MQTT' }], value: was.driver === 'static' ? was.channel?.kind || '' : '', when: v => !emqx(v) },
+      old ? null : { name: 'driver', label: 'Nodes', type: 'select', options: [
+        { value: '', label: 'found by URL; the product is recognised' },
+        ...Object.entries(products).map(([value, title]) => ({ value, label: `found by the API of ${title}` })),
+        { value: 'static', label: 'from a list' }] },
+      { name: 'management_urls', label: 'URL of the management API', value: was.management_urls?.join(' '), placeholder: 'http://emqx.internal:18083', when: byURL, required: true,
+        hint: 'EMQX, RabbitMQ or VerneMQ; one URL is enough. Other brokers: dns://NAME or dns://_SERVICE._tcp.NAME' },
+      { name: 'credential', label: 'Where the gateways find the API key', value: was.credential, placeholder: 'file:/etc/turnout/west.key', when: byURL, hint: 'env:NAME or file:/path with key:secret, readable on every gateway. Never the key itself' },
+      { name: 'management_ca', label: 'Authority of the management API', value: was.management_ca, placeholder: 'file:/etc/turnout/ca.pem', when: v => byURL(v) && /https:/.test(v.management_urls), hint: 'Empty: those of the system' },
+      { name: 'addresses', label: 'Addresses of the nodes', type: 'textarea', rows: 3, value: Object.entries(was.addresses || {}).map(pair => pair.join('=')).join('\n'), when: v => !byURL(v), required: true, hint: 'One a line: w1=10.0.0.1:1883' },
+      { name: 'channel', label: 'Commands to devices', type: 'select', at: 'body.channel', options: [{ value: '', label: 'none' }, { value: 'emqx', label: 'over the API of EMQX 5 or 6, or else MQTT' }, { value: 'mqtt', label: 'over MQTT' }], value: was.channel?.kind || '', when: byURL },
+      { name: 'listed_channel', label: 'Commands to devices', type: 'select', at: 'body.channel', options: [{ value: '', label: 'none' }, { value: 'mqtt', label: 'over MQTT' }], value: was.driver === 'static' ? was.channel?.kind || '' : '', when: v => !byURL(v) },
       { name: 'tls', label: 'Connections to the nodes', type: 'select', at: ['body.tls', 'body.tls.insecure'], options: [{ value: '', label: 'plain TCP' }, { value: 'tls', label: 'TLS' }, { value: 'any', label: 'TLS with any certificate: not safe' }],
         value: !was.tls ? '' : was.tls.insecure ? 'any' : 'tls' },
       { name: 'ca', label: 'Authority of the nodes', at: 'body.tls.ca', value: was.tls?.ca, placeholder: 'file:/etc/turnout/ca.pem', when: v => v.tls === 'tls', hint: 'Empty: those of the system' },
       { name: 'server_name', label: 'Name in their certificates', at: 'body.tls.server_name', value: was.tls?.server_name, when: tls, hint: 'Empty: the host of their address' },
+      { name: 'cert', label: 'Client certificate of the gateways', at: 'body.tls.cert', value: was.tls?.cert, when: tls,
+        placeholder: 'file:/etc/turnout/gateway.crt',
+        hint: 'Empty: none. A broker that takes identities from certificates gives every client the rights of this one' },
+      { name: 'key', label: 'Its private key', at: 'body.tls.key', value: was.tls?.key, when: v => tls(v) && v.cert !== '',
+        placeholder: 'file:/etc/turnout/gateway.key', required: true },
       ...old ? numbers.map(n => ({ ...n, type: 'number', value: was[n.name] })) : [],
       old ? { name: 'standby', label: 'Standby, if no node answers', type: 'select', options: [{ value: '', label: 'none' }, ...others.filter(n => n !== old.name)], value: was.standby || '' } : null,
     ].filter(Boolean),
     async check(v) {
-      const { findings } = await call('POST', url`/v1/clusters/${name(v)}/check`, { body: spec(v) })
+      recognised = ''
+      const { driver, findings } = await call('POST', url`/v1/clusters/${name(v)}/check`, { body: spec(v) })
+      recognised = driver
       if (findings.some(f => f.wrong)) throw { message: 'The cluster cannot work with these settings', errors: findings }
       return findings.length ? { message: 'Something does not work yet', errors: findings } : null
     },
