@@ -102,7 +102,8 @@ func (a *API) cluster(name string) (*fsm.Cluster, *problem) {
 
 func (a *API) clusterJSON(c *fsm.Cluster) client.Cluster {
 	return client.Cluster{
-		Name: string(c.Name), Spec: specJSON(&c.Spec), Nodes: len(c.Nodes), Devices: a.tables.DevicesIn(c.ID),
+		NodesShare: c.Spec.NodesShare(),
+		Name:       string(c.Name), Spec: specJSON(&c.Spec), Nodes: len(c.Nodes), Devices: a.tables.DevicesIn(c.ID),
 		Version: c.Version, NodesVersion: c.NodesVersion, Trouble: c.Trouble, OnStandby: c.OnStandby,
 	}
 }
@@ -168,6 +169,7 @@ func specFrom(in *client.ClusterSpec) fsm.ClusterSpec {
 		s.TLS = &fsm.UpstreamTLS{ServerName: t.ServerName, CA: t.CA, Insecure: t.Insecure, Cert: t.Cert, Key: t.Key}
 	}
 	s.ProxyProtocol, s.ConnectsPerSecond, s.NodeConnectsPerSecond = in.ProxyProtocol, in.ConnectsPerSecond, in.NodeConnectsPerSecond
+	s.Sharing = in.Sharing
 	s.NotSticky = in.Sticky != nil && !*in.Sticky
 	s.MaxDevices, s.NewDevicesPerSecond = in.MaxDevices, in.NewDevicesPerSecond
 	s.NoReturns, s.ReturnsPerSecond = in.ReturnHome != nil && !*in.ReturnHome, in.ReturnsPerSecond
@@ -189,7 +191,7 @@ func specJSON(s *fsm.ClusterSpec) client.ClusterSpec {
 			QoS: &s.Channel.QoS, ExpirySeconds: &s.Channel.ExpirySeconds, MaxBytes: &s.Channel.MaxBytes,
 		},
 		ProxyProtocol: s.ProxyProtocol, ConnectsPerSecond: s.ConnectsPerSecond, NodeConnectsPerSecond: s.NodeConnectsPerSecond,
-		Sticky: &sticky, MaxDevices: s.MaxDevices, NewDevicesPerSecond: s.NewDevicesPerSecond,
+		Sticky: &sticky, Sharing: s.Sharing, MaxDevices: s.MaxDevices, NewDevicesPerSecond: s.NewDevicesPerSecond,
 		ReturnsPerSecond: s.ReturnsPerSecond,
 		Standby:          string(s.Standby), StandbyAfterSeconds: s.StandbyAfter, StandbyReturnSeconds: s.StandbyReturn,
 	}

@@ -134,6 +134,7 @@ type changeMoveInput struct {
 	MovePath
 	MatchParams
 	WriteParams
+	Force bool `query:"force" doc:"For resume and revert: do not wait for the subscriptions of persistent applications"`
 }
 
 func (a *API) changeMove(ctx context.Context, in *changeMoveInput, action fsm.MoveAction) (*answer[client.WriteResult], error) {
@@ -153,5 +154,8 @@ func (a *API) changeMove(ctx context.Context, in *changeMoveInput, action fsm.Mo
 		return nil, p
 	}
 	cmd := &fsm.ChangeMove{Move: fsm.MoveID(in.Move), Action: action, Millis: a.now().UnixMilli(), IfVersion: want}
+	if cmd.Force = in.Force; in.Force && action != fsm.MoveResume && action != fsm.MoveRevert {
+		return nil, unprocessable("query.force", "applies only to resume and revert")
+	}
 	return a.write(ctx, cmd, in.WriteParams, m.Version, want != nil)
 }

@@ -64,6 +64,7 @@ func (a *API) getSettings(context.Context, *struct{}) (*answer[client.Settings],
 	s := topo.Settings
 	return record(index, s.Version, client.Settings{
 		ClusterID: s.ClusterID, Identity: s.Identity, Version: s.Version, Closing: closingJSON(s.Closing), Expiry: expiryJSON(topo),
+		Topics: topicsJSON(topo),
 	}), nil
 }
 
@@ -93,13 +94,15 @@ func (a *API) patchSettings(ctx context.Context, in *patchSettingsInput) (*answe
 		return nil, p
 	}
 	closing, expiry := in.Body.Closing, in.Body.Expiry
-	if in.Body.Identity == nil && (closing == nil || *closing == client.ClosingPatch{}) && (expiry == nil || *expiry == client.ExpiryPatch{}) {
+	if in.Body.Identity == nil && in.Body.DeviceTopics == nil && in.Body.OtherTopics == nil &&
+		(closing == nil || *closing == client.ClosingPatch{}) && (expiry == nil || *expiry == client.ExpiryPatch{}) {
 		return nil, unprocessable("body", "must have at least one field to change")
 	}
 	if in.Body.Identity != nil && a.checkIdentity(*in.Body.Identity) != nil {
 		return nil, unprocessable("body.identity", "must be a template of {client_id}, {username}, {password_hmac} and {certificate_cn}, with other text between them")
 	}
 	cmd := &fsm.PutSettings{Identity: in.Body.Identity, Force: in.Body.Force, IfVersion: want}
+	copyTopics(cmd, &in.Body)
 	if closing != nil {
 		cmd.Closing = &fsm.ClosingChange{PerSecond: closing.PerSecond, Stopped: closing.Stopped}
 	}

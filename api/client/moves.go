@@ -17,7 +17,7 @@ type Move struct {
 	MoveSpec
 	ID       uint64       `json:"id" doc:"Number of the move"`
 	Listed   bool         `json:"listed,omitempty" doc:"It is about the devices of a list, which is not repeated here"`
-	State    string       `json:"state" enum:"waiting,running,paused,stopped,cancelled,done,reverting,reverted" doc:"waiting: for its window or next wave. stopped: it stopped itself, see reason"`
+	State    string       `json:"state" enum:"waiting,running,paused,stopped,cancelled,done,reverting,reverted" doc:"waiting: for its window, its next wave or an application. stopped: it stopped itself, see reason"`
 	Reason   string       `json:"reason,omitempty" doc:"Why it waits or has stopped"`
 	By       string       `json:"by,omitempty" doc:"Name of the token that started it"`
 	Started  time.Time    `json:"started"`
@@ -46,6 +46,7 @@ type MoveSpec struct {
 	Waves    []MoveWave `json:"waves,omitempty" doc:"Shares to move one after the other; the rest follows the last"`
 	Window   string     `json:"window,omitempty" doc:"Time of day in which it runs, in UTC" example:"22:00-05:00"`
 	Arrive   uint32     `json:"arrive_seconds,omitempty" minimum:"1" doc:"Time in which a device that was connected has to arrive at its new home. Default: 60"`
+	Force    bool       `json:"force,omitempty" doc:"Do not wait for the subscriptions of persistent applications"`
 }
 
 // MoveWave is a first part of a move, after which it waits to see whether all is well.
@@ -181,6 +182,15 @@ func (c *Client) startMove(ctx context.Context, spec MoveSpec, lines io.Reader, 
 	}
 	err = c.do(ctx, r, previewWait, &out)
 	return out, err
+}
+
+// ForceMove is ChangeMove for resume and revert. The move no longer waits for persistent applications.
+func (c *Client) ForceMove(ctx context.Context, id uint64, action string, w WriteOptions) (res WriteResult, err error) {
+	r := request{method: http.MethodPost, path: "/v1/moves", query: w.query(), header: w.header()}
+	r.segments = []string{strconv.FormatUint(id, 10), action}
+	r.query.Set("force", "true")
+	err = c.do(ctx, r, w.wait(), &res)
+	return res, err
 }
 
 // ChangeMove does to a move what action says: pause, resume, cancel or revert.

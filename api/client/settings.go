@@ -31,6 +31,7 @@ type Settings struct {
 
 	Closing ClosingSettings `json:"closing" doc:"Bound of all closing of sessions, but that by a gateway which drains or stops"`
 	Expiry  ExpirySettings  `json:"expiry" doc:"When bindings of devices that are not seen any more go"`
+	Topics  *TopicSettings  `json:"topics,omitempty" doc:"Where the messages of applications go"`
 }
 
 // ClosingSettings bound how sessions are closed whose device was moved or blocked, and those that somebody asks to end.
@@ -54,6 +55,9 @@ type SettingsPatch struct {
 
 	Closing *ClosingPatch `json:"closing,omitempty" doc:"What of the closing changes"`
 	Expiry  *ExpiryPatch  `json:"expiry,omitempty" doc:"What of the expiry changes"`
+
+	DeviceTopics *[]string    `json:"device_topics,omitempty" doc:"Templates with {key}; empty: the default"`
+	OtherTopics  *OtherTopics `json:"other_topics,omitempty" doc:"For messages of applications that name no device"`
 }
 
 // ClosingPatch changes ClosingSettings; what is left out stays.

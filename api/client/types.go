@@ -26,6 +26,7 @@ type ClusterSpec struct {
 	ConnectsPerSecond     uint32 `json:"connects_per_second,omitempty" doc:"CONNECTs that reach the cluster in a second, from all gateways together, 1 to 1000000; 0 or left out: no bound"`
 	NodeConnectsPerSecond uint32 `json:"node_connects_per_second,omitempty" doc:"The same for each of its nodes"`
 
+	Sharing             string `json:"sharing,omitempty" since:"2" doc:"shared: the nodes share messages and sessions. separate: each is a broker of its own. Left out: by the driver"`
 	Sticky              *bool  `json:"sticky,omitempty" doc:"Devices are recorded and return to their node; false, for brokers that share all sessions: the consistent hash decides each time and nothing is written. Left out: true"`
 	MaxDevices          uint32 `json:"max_devices,omitempty" doc:"Devices in this cluster from which on new ones are served but not recorded; 0 or left out: no bound"`
 	NewDevicesPerSecond uint32 `json:"new_devices_per_second,omitempty" doc:"New devices that are recorded in a second, by all gateways together, 1 to 1000000; more are served but not recorded. 0 or left out: no bound"`
@@ -75,6 +76,7 @@ type Cluster struct {
 	Version      uint64      `json:"version" doc:"Version of the spec, for If-Match"`
 	NodesVersion uint64      `json:"nodes_version" doc:"Version of the member list"`
 	Trouble      string      `json:"trouble,omitempty" doc:"What keeps discovery from following the members; missing when nothing does"`
+	NodesShare   bool        `json:"nodes_share,omitempty" doc:"The nodes count as sharing messages and sessions"`
 	OnStandby    bool        `json:"on_standby,omitempty" doc:"No node answered, and the standby has the devices now"`
 }
 

@@ -9,12 +9,16 @@ import (
 // newcomerFlags say what is recorded of the devices of a broker cluster.
 type newcomerFlags struct {
 	sticky           bool
+	sharing          string
 	most, newDevices uint32
 }
 
 func (k *newcomerFlags) add(c *cobra.Command) {
 	f := c.Flags()
 	f.BoolVar(&k.sticky, "sticky", true, "record the node of each device, so that the device returns to it; use --sticky=false for brokers that share all sessions")
+	choiceFlag(c, &k.sharing, "sharing", "",
+		"whether the nodes share messages and sessions; by default they do if a management API lists them",
+		"shared", "separate", "default")
 	f.Uint32Var(&k.most, "max-devices", 0, "maximum `NUMBER` of recorded devices; further devices are served but not recorded; 0 means no limit")
 	f.Uint32Var(&k.newDevices, "new-devices-per-second", 0, "maximum `NUMBER` of new devices that all gateways together record per second; further devices are served but not recorded; 0 means no limit")
 }
@@ -23,6 +27,11 @@ func (k *newcomerFlags) add(c *cobra.Command) {
 func (k *newcomerFlags) layOver(spec *client.ClusterSpec, changed func(string) bool) {
 	if changed("sticky") {
 		spec.Sticky = &k.sticky
+	}
+	if changed("sharing") {
+		if spec.Sharing = k.sharing; k.sharing == "default" {
+			spec.Sharing = ""
+		}
 	}
 	if changed("max-devices") {
 		spec.MaxDevices = k.most
@@ -37,6 +46,7 @@ func newcomerFields(s client.ClusterSpec) (fields []field) {
 	if s.Sticky != nil && !*s.Sticky {
 		fields = append(fields, field{"sticky", "no"})
 	}
+	fields = append(fields, field{"sharing", s.Sharing})
 	if s.MaxDevices > 0 {
 		fields = append(fields, field{"max devices", number(s.MaxDevices)})
 	}

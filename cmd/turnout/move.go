@@ -30,10 +30,13 @@ func moveNumber(text string) (uint64, error) {
 	return id, nil
 }
 
+const forceMoveUsage = "do not wait until the target has the subscriptions of all persistent applications"
+
 func (a *app) moveAction(action, short, done string, goesOn bool) *cobra.Command {
 	c := &cobra.Command{Use: action + " MOVE", Short: short, Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeMove}
-	var follow bool
+	var follow, force bool
 	if goesOn {
+		c.Flags().BoolVar(&force, "force", false, forceMoveUsage)
 		c.Flags().BoolVar(&follow, "follow", false, "show the progress until the end; the exit code is 0 if all went well")
 	}
 	w := addWriteFlags(c)
@@ -42,7 +45,11 @@ func (a *app) moveAction(action, short, done string, goesOn bool) *cobra.Command
 		if err != nil {
 			return err
 		}
-		res, err := cl.ChangeMove(ctx, id, action, w.options())
+		change := cl.ChangeMove
+		if force {
+			change = cl.ForceMove
+		}
+		res, err := change(ctx, id, action, w.options())
 		if err != nil {
 			return err
 		}

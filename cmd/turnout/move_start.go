@@ -23,6 +23,7 @@ type paceFlags struct {
 	window         string
 	arrive         time.Duration
 	dry, following bool
+	force          bool
 }
 
 func (k *paceFlags) add(c *cobra.Command) {
@@ -33,6 +34,7 @@ func (k *paceFlags) add(c *cobra.Command) {
 	f.StringArrayVar(&k.waves, "wave", nil, "move a `SHARE` first and wait, such as 1%:10m; repeat it for more waves with growing shares; the rest follows the last one")
 	f.StringVar(&k.window, "window", "", "move only at this `TIME` of day in UTC, such as 22:00-05:00")
 	f.DurationVar(&k.arrive, "arrive", 0, "a connected device counts as missing if it has not arrived after this `TIME` (default 1m)")
+	f.BoolVar(&k.force, "force", false, forceMoveUsage)
 	f.BoolVar(&k.dry, "dry-run", false, "move nothing, and say what would happen")
 	f.BoolVar(&k.following, "follow", false, "show the progress until the move has ended; the exit code is 0 if it is done")
 	c.MarkFlagsMutuallyExclusive("dry-run", "follow")
@@ -47,6 +49,7 @@ func (k *paceFlags) lay(spec *client.MoveSpec, changed func(string) bool) error 
 		return usageError("--arrive must be 1s to 24h")
 	}
 	spec.Rate, spec.Close, spec.Window, spec.Arrive = k.rate, k.close, k.window, uint32(k.arrive.Seconds())
+	spec.Force = k.force
 	for _, text := range k.waves {
 		w, err := parseWave(text)
 		if err != nil {

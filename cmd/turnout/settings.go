@@ -27,7 +27,10 @@ func (a *app) settingsShow() *cobra.Command {
 		if s.Closing.Stopped {
 			closing = fmt.Sprintf("stopped (normally %s)", closing)
 		}
-		return a.printFields([]field{{"cluster id", s.ClusterID}, {"identity", s.Identity}, {"closing", closing}, {"expiry", expiryText(s.Expiry)}, {"version", number(s.Version)}})
+		fields := append([]field{
+			{"cluster id", s.ClusterID}, {"identity", s.Identity}, {"closing", closing}, {"expiry", expiryText(s.Expiry)},
+		}, topicFields(s.Topics)...)
+		return a.printFields(append(fields, field{"version", number(s.Version)}))
 	})
 }
 
@@ -35,8 +38,8 @@ func (a *app) settingsSet() *cobra.Command {
 	var rate uint32
 	var stop, resume bool
 	c := &cobra.Command{
-		Use: "set", Short: "Set the rate of closing sessions, and when bindings expire", Args: cobra.NoArgs,
-		Long: `Set the rate at which gateways close sessions, and when bindings expire.
+		Use: "set", Short: "Set the rate of closing sessions, the expiry of bindings, and device topics", Args: cobra.NoArgs,
+		Long: `Set the rate at which gateways close sessions, when bindings expire, and where the messages of applications go.
 
 --close-rate and --stop-closing apply to the sessions of devices that were moved or blocked with --close, and to session close and session
 duplicates. While closing is stopped, these two commands are refused, and the sessions of moved and blocked devices stay open until
@@ -46,6 +49,7 @@ The binding of a device expires after --expire-days days without a session. The 
 assigned, pinned or blocked. A day lasts at least 24 hours, even if clocks are wrong.`,
 		Example: `  turnout settings set --close-rate 20
   turnout settings set --expire-days 90
+  turnout settings set --device-topics 'devices/{key}/#,+/to/{key}' --other-topics all
   turnout settings set --stop-closing`,
 	}
 	f := c.Flags()
@@ -55,6 +59,8 @@ assigned, pinned or blocked. A day lasts at least 24 hours, even if clocks are w
 	c.MarkFlagsMutuallyExclusive("stop-closing", "resume-closing")
 	var expiry expiryFlags
 	expiry.add(c)
+	var topics topicFlags
+	topics.add(c)
 	w := addWriteFlags(c)
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {
 		var patch client.ClosingPatch
@@ -68,8 +74,12 @@ assigned, pinned or blocked. A day lasts at least 24 hours, even if clocks are w
 		if patch != (client.ClosingPatch{}) {
 			change.Closing = &patch
 		}
+		if err := topics.layOver(&change, f.Changed); err != nil {
+			return err
+		}
 		if change == (client.SettingsPatch{}) {
-			return usageError("needs one of --close-rate, --stop-closing, --resume-closing, --expire-days, --never-expire and --expire-per-day")
+			return usageError("needs one of --close-rate, --stop-closing, --resume-closing, --expire-days, --never-expire, " +
+				"--expire-per-day, --device-topics and --other-topics")
 		}
 		res, err := cl.PatchSettings(ctx, change, w.options())
 		if err != nil {

@@ -449,6 +449,21 @@ groups:
           summary: "A broker cluster does not answer, and its standby has the devices"
           description: "They have new sessions there. GET /v1/status of {{ $labels.instance }} names the cluster."
           runbook: docs/alerts.md#turnoutstandby
+      - alert: TurnoutApplicationLeg
+        expr: turnout_alarm{alarm="application_leg"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "An application on {{ $labels.instance }} misses a broker"
+          description: "It does not hear the devices there. turnout application list has the cause."
+          runbook: docs/alerts.md#turnoutapplicationleg
+      - alert: TurnoutApplicationAway
+        expr: turnout_alarm{alarm="application_away"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "A broker keeps no messages for an absent application"
+          description: "It lacks the subscriptions. turnout application list names the application and the broker."
+          runbook: docs/alerts.md#turnoutapplicationaway
       - alert: TurnoutRegistry
         expr: turnout_alarm{alarm="registry"} == 1
         labels: {severity: warning}

@@ -16,6 +16,7 @@ func specOf(in *client.MoveSpec) (fsm.MoveSpec, error) {
 	s := fsm.MoveSpec{
 		Rebalance: in.Kind == "rebalance", From: fsm.ClusterName(in.From), FromNode: fsm.NodeName(in.FromNode), To: fsm.ClusterName(in.To),
 		Prefix: fsm.DeviceKey(in.Prefix), Pattern: in.Pattern, Listed: len(in.Keys) > 0, Rate: in.Rate, Close: fsm.CloseDisconnect, Window: tidyWindow(in.Window), Arrive: in.Arrive,
+		Force: in.Force,
 	}
 	if in.Kind != "" && in.Kind != "move" && !s.Rebalance {
 		return s, fsm.NewError(fsm.CodeInvalid, "kind", "must be move or rebalance")
@@ -86,6 +87,7 @@ func specJSON(s *fsm.MoveSpec) client.MoveSpec {
 	out := client.MoveSpec{
 		Kind: "move", From: string(s.From), FromNode: string(s.FromNode), To: string(s.To), Prefix: string(s.Prefix), Pattern: s.Pattern,
 		Percent: percentOf(s.Share), Rate: s.Rate, Close: s.Close.String(), Window: s.Window, Arrive: s.Arrive,
+		Force: s.Force,
 	}
 	if s.Rebalance {
 		out.Kind = "rebalance"
@@ -112,7 +114,8 @@ func moveJSON(m *fsm.Move) client.Move {
 		out.Reason = "its list of devices is being written"
 	case m.State == fsm.MoveRunning && m.Reverting:
 		out.State, left = "reverting", int(p.Moved)-int(p.Reverted)
-	case m.State == fsm.MoveRunning && m.Until != 0:
+	}
+	if m.State == fsm.MoveRunning && m.Until != 0 {
 		out.State = "waiting"
 	}
 	if m.State.Open() && left > 0 {

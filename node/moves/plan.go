@@ -261,6 +261,7 @@ func (m *Moves) PlanMove(ctx context.Context, in client.MoveSpec) (client.MovePl
 }
 
 func (p *plan) warnings(topo *fsm.Topology, to *fsm.Cluster) (out []string) {
+	out = warnOfApplications(topo, to, p.spec.Force)
 	if p.evenRing {
 		out = append(out, "the cluster gets the even hash ring: devices without a binding may get another node when they connect again")
 	} else if needsEvenRing(topo, &p.spec) {

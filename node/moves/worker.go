@@ -119,14 +119,14 @@ func (w *worker) takeStep(ctx context.Context, m *fsm.Move) time.Duration {
 	if !w.down.IsZero() {
 		return glance
 	}
+	if wait := w.awaitApplications(ctx, m, now); wait > 0 {
+		return wait
+	}
 	most := min(max(1, int(m.Spec.Rate)/batchesPerSecond), fsm.MaxBatch)
 	if !m.Reverting {
 		wait, left := w.waits(ctx, m, now)
 		if wait > 0 {
-			w.tested, w.credit = false, 0 // the target may break meanwhile
-			for _, t := range w.targets {
-				t.limit, t.failing = firstInFlight, time.Time{}
-			}
+			w.distrustTargets()
 			return wait
 		}
 		most = min(most, left)
@@ -141,6 +141,14 @@ func (w *worker) takeStep(ctx context.Context, m *fsm.Move) time.Duration {
 		return w.sendCanaries(ctx, m, most)
 	}
 	return w.moveBatch(ctx, m, most)
+}
+
+// distrustTargets has the targets tested again after a wait.
+func (w *worker) distrustTargets() {
+	w.tested, w.credit = false, 0 // the target may break meanwhile
+	for _, t := range w.targets {
+		t.limit, t.failing = firstInFlight, time.Time{}
+	}
 }
 
 // stopMove stops the move, unless an operator has just changed it.

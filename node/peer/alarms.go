@@ -46,7 +46,10 @@ const (
 	AlarmStandby      = "standby"                // the standby of a cluster has its devices; only the leader says so
 	AlarmRegistry     = "registry"               // the registry of the policy ask does not say where devices belong
 
+	AlarmApplicationLeg = "application_leg" // an application on this gateway misses a cluster or a node
+
 	// Only the leader raises these.
+	AlarmApplicationAway = "application_away" // a cluster lacks the subscriptions of an absent application
 	AlarmClusterDown     = "cluster_down"     // no gateway can use any node of a cluster
 	AlarmClusterRefusing = "cluster_refusing" // a cluster refuses most of its known devices
 	AlarmSessionsLost    = "sessions_lost"    // a cluster lost most of its sessions without an order

@@ -29,7 +29,11 @@ var remedies = map[string]string{
 	AlarmWebhook:      "Repair the receiver of the webhook; events that still wait are sent within 15 s.",
 	AlarmMove:         "Repair what keeps the devices from arriving, then resume the move or revert it.",
 	AlarmStandby:      "Repair the brokers of the cluster, or the network to them; the devices return by themselves.",
-	AlarmRegistry:     "Check that the registry runs, and that this gateway has registry.secret_file and may reach its address.",
+
+	AlarmApplicationLeg:  "Repair the broker or the application's rights there; turnout application show has the cause.",
+	AlarmApplicationAway: "Start the application, or remove it with turnout application remove.",
+
+	AlarmRegistry: "Check that the registry runs, and that this gateway has registry.secret_file and may reach its address.",
 
 	AlarmClusterDown:     "Start the brokers or repair the network to them; turnout cluster show has the causes.",
 	AlarmClusterRefusing: "Check the brokers' authentication and limits; turnout refusal list has their answers.",

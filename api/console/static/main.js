@@ -14,6 +14,8 @@ const pages = [
   { path: '/refusals', file: 'refusals', name: 'Refusals' },
   { path: '/clusters', file: 'clusters', name: 'Clusters' },
   { path: '/clusters/:cluster', file: 'cluster' },
+  { path: '/applications', file: 'applications', name: 'Applications' },
+  { path: '/applications/:application', file: 'application' },
   { path: '/moves', file: 'moves', name: 'Moves' },
   { path: '/moves/new', file: 'newmove' },
   { path: '/moves/:move', file: 'move' },

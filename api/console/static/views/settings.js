@@ -9,13 +9,15 @@ import { at, button, facts, head, notice, section, status } from '../ui.js'
 const fallbacks = [{ value: 'refuse', label: 'are refused' }, { value: 'cluster', label: 'go to one cluster' }, { value: 'weighted', label: 'are spread by the weights of the clusters' },
   { value: 'least_loaded', label: 'go to the cluster with the fewest sessions for its weight' }]
 const policies = [...fallbacks, { value: 'ask', label: 'go where your registry says' }]
+const otherTopics = [...fallbacks.slice(0, 2), { value: 'all', label: 'go to all clusters' }]
 const later = { value: 'later', label: 'are refused for now and try again' }
 
 export async function open(page) {
-  const unknown = h('div'), closing = h('div'), expiry = h('div'), identity = h('div')
+  const unknown = h('div'), closing = h('div'), expiry = h('div'), identity = h('div'), topics = h('div')
   const save = button('Save a backup', backup, { role: 'admin' })
   page.element.append(head('Settings', { note: 'They are the same on all gateways.' }), h('div', { class: 'columns' },
     section('Devices without a record', unknown), section('Ending sessions', closing), section('Devices that are gone', expiry), section('Device key', identity),
+    section('Messages of applications', topics),
     save && section('Backup', h('p', 'Devices, clusters, rules and settings in one file. Keep it like a password. ', h('code', 'turnout snapshot restore'), ' takes it back.'), save)))
 
   async function load() {
@@ -31,6 +33,11 @@ export async function open(page) {
         button(c.stopped ? 'Go on' : 'Stop', () => stop(!c.stopped), { role: 'admin', label: c.stopped ? 'Go on ending sessions' : 'Stop ending sessions' })))
     replace(expiry, facts([['Forgotten', e.never ? 'never' : `after ${count(e.days, 'day')} without a session, unless an operator assigned, pinned or blocked them`], ['At most', e.never ? null : `${number(e.per_day)} a day`]]),
       button('Change', () => changeExpiry(e, settings.version), { role: 'admin', label: 'Change the expiry' }))
+    const { device_topics: templates, other_topics: other } = settings.topics
+    replace(topics, facts([
+      ['Device topics', templates.map(template => h('div', h('code', template)))],
+      ['Other topics', other.cluster ? `go to ${other.cluster}` : word(otherTopics, other.policy)],
+    ]), button('Change', () => changeTopics(settings), { role: 'admin', label: 'Change the topics' }))
     replace(identity, facts([['Made of', h('code', settings.identity)]]), h('p', { class: 'muted' }, 'Another key makes all devices unknown, so only the command line changes it.'))
   }
 
@@ -46,6 +53,24 @@ export async function open(page) {
         { name: 'timeout_ms', label: 'Wait for it, in milliseconds', type: 'number', value: old.timeout_ms || 2000, when: asks },
       ],
       submit: v => put('PUT', '/v1/policy', { ...v, timeout_ms: v.timeout_ms || undefined }, old.version, 'The policy is changed'),
+    })
+  }
+
+  async function changeTopics({ topics: old, version }) {
+    const names = (await page.get('/v1/clusters')).items.map(c => c.name)
+    ask({
+      title: 'Messages of applications', action: 'Change',
+      fields: [
+        { name: 'device_topics', label: 'Device topics', type: 'textarea', rows: 3,
+          value: old.default ? '' : old.device_topics.join('\n'),
+          hint: 'One a line, with {key} for the device key. Empty: devices/{key}/# and the command topics' },
+        { name: 'policy', label: 'Other topics', type: 'select', options: otherTopics, value: old.other_topics.policy },
+        { name: 'cluster', label: 'Cluster', type: 'select', options: names,
+          value: old.other_topics.cluster || names[0], when: v => v.policy === 'cluster' },
+      ],
+      submit: ({ device_topics: text, ...other }) => put('PATCH', '/v1/settings', {
+        device_topics: text.split('\n').map(line => line.trim()).filter(Boolean), other_topics: other,
+      }, version, 'The topics are changed'),
     })
   }
 

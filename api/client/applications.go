@@ -1,0 +1,85 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+// Application is a client of an application listener that is connected, or that has a persistent session.
+type Application struct {
+	ID       string `json:"id" doc:"Made of listener, user and client identifier; the same on every gateway"`
+	ClientID string `json:"client_id"`
+	User     string `json:"user,omitempty"`
+	Listener string `json:"listener"`
+	State    string `json:"state" enum:"connected,away,unknown" doc:"unknown: its last gateway did not answer"`
+
+	Persistent bool                   `json:"persistent" doc:"Brokers keep its messages while it is away"`
+	Left       *time.Time             `json:"left,omitempty" doc:"When its last connection ended"`
+	Expires    *time.Time             `json:"expires,omitempty" doc:"When its session ends, unless it returns"`
+	Connection *ApplicationConnection `json:"connection,omitempty"`
+
+	FilterCount int              `json:"filter_count"`
+	LegCount    int              `json:"leg_count" doc:"Clusters and separate nodes that it should hear"`
+	MissingLegs int              `json:"missing_legs" doc:"Of these, the ones that it misses"`
+	Problem     string           `json:"problem,omitempty" doc:"The first missing leg, and why"`
+	Filters     []string         `json:"filters,omitempty" doc:"Not in lists"`
+	Legs        []ApplicationLeg `json:"legs,omitempty" doc:"Not in lists"`
+}
+
+// ApplicationConnection is the present connection of an application. Its counters start at 0.
+type ApplicationConnection struct {
+	Gateway     string    `json:"gateway" doc:"Name of the gateway"`
+	Remote      string    `json:"remote,omitempty"`
+	Protocol    string    `json:"protocol"`
+	Since       time.Time `json:"since"`
+	Received    uint64    `json:"received" doc:"Messages to the application"`
+	Published   uint64    `json:"published" doc:"Messages from it that went to a broker"`
+	Refused     uint64    `json:"refused" doc:"Messages from it that were refused"`
+	LastRefusal string    `json:"last_refusal,omitempty"`
+}
+
+// ApplicationLeg is an application's session at one cluster, or at one node where nodes share no messages.
+type ApplicationLeg struct {
+	Name       string `json:"name" doc:"cluster or cluster/node"`
+	Connected  bool   `json:"connected"`
+	Subscribed bool   `json:"subscribed" doc:"The broker has granted all filters"`
+	Problem    string `json:"problem,omitempty" doc:"Why the application misses its messages"`
+	Warning    string `json:"warning,omitempty" doc:"What went wrong earlier, such as a lost session"`
+}
+
+// ApplicationList has the applications, sorted by client identifier.
+type ApplicationList struct {
+	Items []Application `json:"items" nullable:"false"`
+	Coverage
+}
+
+// TopicSettings say where the messages of applications go.
+type TopicSettings struct {
+	DeviceTopics []string    `json:"device_topics" nullable:"false" doc:"Templates in force; {key} is the device key"`
+	Default      bool        `json:"default" doc:"None are set: devices/{key}/# and the command topics apply"`
+	OtherTopics  OtherTopics `json:"other_topics"`
+}
+
+// OtherTopics says where a message goes whose topic names no device.
+type OtherTopics struct {
+	Policy  string `json:"policy" enum:"refuse,cluster,all"`
+	Cluster string `json:"cluster,omitempty" doc:"For policy cluster only"`
+}
+
+// Applications lists the applications of all gateways, without their filters and legs.
+func (c *Client) Applications(ctx context.Context) (out ApplicationList, err error) {
+	err = c.read(ctx, "/v1/applications", nil, nil, &out)
+	return out, err
+}
+
+// Application returns the application with this [Application.ID].
+func (c *Client) Application(ctx context.Context, id string) (out Application, err error) {
+	err = c.read(ctx, "/v1/applications", []string{id}, nil, &out)
+	return out, err
+}
+
+// RemoveApplication disconnects an application and forgets its subscriptions.
+func (c *Client) RemoveApplication(ctx context.Context, id string, w WriteOptions) (WriteResult, error) {
+	return c.write(ctx, http.MethodDelete, "/v1/applications", []string{id}, nil, w)
+}

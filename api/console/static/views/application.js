@@ -1,0 +1,68 @@
+// One application: its filters, and its state at each broker.
+import { h, replace } from '../dom.js'
+import { call, Problem, url } from '../api.js'
+import { deviceName, number, time } from '../format.js'
+import { ask } from '../form.js'
+import { go } from '../main.js'
+import { at, button, facts, head, notice, section, status, table } from '../ui.js'
+import { showReach, showState } from './applications.js'
+
+/** @typedef {import('./applications.js').Application} Application */
+
+/** @type {{name: string, kind?: string, cell: (leg: import('./applications.js').Leg) => unknown}[]} */
+const columns = [
+  { name: 'Cluster or node', cell: leg => h('a', { href: at`/clusters/${leg.name.split('/')[0]}` }, leg.name) },
+  {
+    name: 'State',
+    cell: leg => leg.problem ? status('bad', 'missing')
+      : status(leg.warning ? 'warn' : 'ok', leg.connected ? 'connected' : 'session stored'),
+  },
+  { name: 'Problem', kind: 'text', cell: leg => leg.problem || leg.warning || '–' },
+]
+
+/**
+ * @param {import('./applications.js').Page} page
+ * @param {{application: string}} parts
+ */
+export async function open(page, { application: id }) {
+  const here = url`/v1/applications/${id}`
+  const name = deviceName((await page.get(here)).client_id), body = h('div', { class: 'page' })
+  const askToRemove = () => ask({
+    title: `Remove ${name}`, action: 'Remove', kind: 'danger',
+    text: 'It is disconnected, and moves no longer wait for it. If it connects again, it starts a new session.',
+    async submit() {
+      await call('DELETE', here)
+      notice('The application is removed')
+      go(at`/applications`)
+    },
+  })
+  page.element.append(head(name, {
+    note: h('a', { href: at`/applications` }, 'All applications'),
+    actions: [button('Remove', askToRemove, { role: 'operate' })],
+  }), body)
+  await page.every(3, async () => {
+    try {
+      replace(body, showDetails(await page.get(here)))
+    } catch (error) {
+      if (!(error instanceof Problem) || error.status !== 404) throw error
+      replace(body, h('p', status('off', 'The application has left, and has no stored session.')))
+    }
+  })
+}
+
+/** @param {Application} a */
+function showDetails(a) {
+  const c = a.connection
+  return [
+    h('div', { class: 'summary' }, showState(a), showReach(a)),
+    section('Session', facts([
+      ['User', a.user && deviceName(a.user)], ['Listener', a.listener], ['Kind', a.persistent ? 'persistent' : 'clean'],
+      ['Left', a.left && time(a.left)], ['Expires', a.expires && time(a.expires)],
+      ['Gateway', c?.gateway], ['Address', c?.remote], ['MQTT', c?.protocol], ['Since', c && time(c.since)],
+      ['Messages', c && `${number(c.received)} received, ${number(c.published)} published`],
+      ['Refused', c?.refused ? `${number(c.refused)}, the last one: ${c.last_refusal}` : null],
+      ['Filters', a.filters?.map(filter => h('div', h('code', filter))) || 'none'],
+    ])),
+    section('Brokers', table('Brokers', columns, a.legs || [])),
+  ]
+}

@@ -1,0 +1,160 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/turnout-mqtt/turnout/api/client"
+)
+
+func (a *app) applicationCommand() *cobra.Command {
+	return group("application", "Backends that connect once for all clusters",
+		a.applicationList(), a.applicationShow(), a.applicationRemove())
+}
+
+func (a *app) applicationList() *cobra.Command {
+	c := &cobra.Command{
+		Use: "list", Short: "List applications that are connected or have a persistent session", Args: cobra.NoArgs,
+	}
+	return a.readCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {
+		list, err := cl.Applications(ctx)
+		if err != nil {
+			return err
+		}
+		if a.output == outputJSON {
+			return a.printJSON(list)
+		}
+		var rows [][]string
+		for _, x := range list.Items {
+			rows = append(rows, []string{
+				x.ClientID, x.User, x.Listener, x.State, cmp.Or(x.Connection, &client.ApplicationConnection{}).Gateway,
+				yes(x.Persistent), fmt.Sprintf("%d of %d", x.LegCount-x.MissingLegs, x.LegCount), x.Problem,
+			})
+		}
+		defer a.warnMissing(ctx, cl, "application list", list.Missing)
+		head := []string{"CLIENT ID", "USER", "LISTENER", "STATE", "GATEWAY", "PERSISTENT", "LEGS", "PROBLEM"}
+		return a.printTable("application list", head, rows, "LISTENER", "GATEWAY", "PERSISTENT")
+	})
+}
+
+// findApplication returns the id of the one application that has this id or client identifier.
+func findApplication(ctx context.Context, cl *client.Client, name string) (id string, _ error) {
+	list, err := cl.Applications(ctx)
+	if err != nil {
+		return "", err
+	}
+	var matches []string
+	for _, x := range list.Items {
+		switch name {
+		case x.ID:
+			return x.ID, nil
+		case x.ClientID:
+			id, matches = x.ID, append(matches, fmt.Sprintf("%s (user %q, listener %s)", x.ID, x.User, x.Listener))
+		}
+	}
+	switch {
+	case len(matches) == 1:
+		return id, nil
+	case len(matches) > 1:
+		return "", fmt.Errorf("several applications have this client identifier; use %s", strings.Join(matches, " or "))
+	case list.Partial:
+		return "", fmt.Errorf("no application %q on the gateways that answered", name)
+	}
+	return "", fmt.Errorf(`no application %q; "turnout application list" shows them`, name)
+}
+
+func (a *app) applicationShow() *cobra.Command {
+	c := &cobra.Command{
+		Use: "show CLIENT_ID", Short: "Show an application with its filters, and its state at each cluster",
+		Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeApplication,
+	}
+	return a.readCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
+		id, err := findApplication(ctx, cl, args[0])
+		if err != nil {
+			return err
+		}
+		x, err := cl.Application(ctx, id)
+		if err != nil {
+			return err
+		}
+		if a.output == outputJSON {
+			return a.printJSON(x)
+		}
+		if err := a.printFields(applicationFields(&x)); err != nil {
+			return err
+		}
+		var rows [][]string
+		for _, l := range x.Legs {
+			rows = append(rows, []string{l.Name, yes(l.Connected), yes(l.Subscribed), cmp.Or(l.Problem, l.Warning)})
+		}
+		fmt.Fprintln(a.stdout)
+		return a.printTable("application show", []string{"LEG", "CONNECTED", "SUBSCRIBED", "PROBLEM"}, rows)
+	})
+}
+
+func applicationFields(x *client.Application) []field {
+	format := func(t *time.Time) string {
+		if t == nil {
+			return ""
+		}
+		return t.UTC().Format(time.RFC3339)
+	}
+	fields := []field{
+		{"client id", x.ClientID}, {"user", x.User}, {"listener", x.Listener}, {"id", x.ID}, {"state", x.State},
+		{"persistent", cmp.Or(yes(x.Persistent), "no")}, {"left", format(x.Left)}, {"expires", format(x.Expires)},
+	}
+	if c := x.Connection; c != nil {
+		fields = append(fields, []field{
+			{"gateway", c.Gateway}, {"address", c.Remote}, {"protocol", c.Protocol}, {"since", format(&c.Since)},
+			{"messages", fmt.Sprintf("%d received, %d published, %d refused", c.Received, c.Published, c.Refused)},
+			{"last refusal", c.LastRefusal},
+		}...)
+	}
+	for _, filter := range x.Filters {
+		fields = append(fields, field{"filter", filter})
+	}
+	return fields
+}
+
+func (a *app) applicationRemove() *cobra.Command {
+	c := &cobra.Command{
+		Use: "remove CLIENT_ID", Short: "Disconnect an application and forget its subscriptions",
+		Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeApplication,
+		Long: `Disconnect an application and forget its subscriptions. Moves no longer wait for it.
+
+The application may connect again, and then starts a new session. Gateways do not know its password, so its sessions
+at the brokers stay until they expire there.`,
+	}
+	w := addWriteFlags(c)
+	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
+		id, err := findApplication(ctx, cl, args[0])
+		if err != nil {
+			return err
+		}
+		res, err := cl.RemoveApplication(ctx, id, w.options())
+		if err != nil {
+			return err
+		}
+		return a.printWrite(res, "application "+cell(args[0])+" removed")
+	})
+}
+
+func (a *app) completeApplication(c *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+	if len(args) > 0 {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	return a.completions(c.Context(), func(ctx context.Context, cl *client.Client) (names []candidate, _ error) {
+		list, err := cl.Applications(ctx)
+		for _, x := range list.Items {
+			if printable(x.ClientID) {
+				names = append(names, candidate{x.ClientID, x.State})
+			}
+		}
+		return names, err
+	})
+}
