@@ -51,6 +51,8 @@ type Options struct {
 	RuleEffects RuleEffects
 	// Certificates may be nil: then none are listed.
 	Certificates Certificates
+	// Applications may be nil: then none are listed.
+	Applications Applications
 	// ClusterChecker may be nil: then a check finds nothing that the tables do not refuse.
 	ClusterChecker ClusterChecker
 	// Adopter may be nil: then no cluster can be adopted.
@@ -93,6 +95,7 @@ type API struct {
 	connections   ConnectionLog  // may be nil
 	events        Events         // may be nil
 	series        Series         // may be nil
+	applications  Applications   // may be nil
 	certificates  Certificates   // may be nil
 	checker       ClusterChecker // may be nil
 	adopter       Adopter        // may be nil
@@ -165,6 +168,7 @@ func New(o Options) (*API, error) {
 		fleetHealth: o.FleetHealth, ruleEffects: o.RuleEffects,
 		freshness: o.Freshness, snapshots: o.Snapshots, nodeFailures: o.NodeFailures, alarms: o.Alarms, connections: o.Connections, events: o.Events, stored: o.StoredSessions,
 		adopter:      o.Adopter,
+		applications: o.Applications,
 		certificates: o.Certificates, checker: o.ClusterChecker, series: o.Series, rules: o.Rules, moves: o.Moves,
 		checkIdentity: o.CheckIdentity, ready: o.Ready, log: o.Logger, audit: o.Audit, gatherer: o.Gatherer,
 		metrics: NewMetrics(o.Registerer), now: time.Now, mux: chi.NewMux(), listen: o.Listen,
@@ -210,6 +214,7 @@ func (a *API) routes() error {
 	a.registerAlarms()
 	a.registerFleetHealth()
 	a.registerCertificates()
+	a.registerApplications()
 	a.registerDevices()
 	a.registerBulk()
 	a.registerCommands()

@@ -182,5 +182,8 @@ func (c *Checker) checkNodes(ctx context.Context, spec *fsm.ClusterSpec, nodes [
 			found = append(found, f)
 		}
 	}
+	if len(found) == 0 {
+		return c.checkSharing(ctx, spec, nodes)
+	}
 	return found
 }

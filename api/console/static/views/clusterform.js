@@ -23,6 +23,7 @@ export function askCluster(old, others, done) {
       tls: tls(v) ? { server_name: v.server_name || undefined, ca: v.ca || undefined, insecure: v.tls === 'any' || undefined,
         cert: v.cert || undefined, key: v.key || undefined } : undefined,
       ...old ? Object.fromEntries(numbers.map(({ name }) => [name, v[name] === '' ? undefined : v[name]])) : {},
+      sharing: v.sharing || undefined,
       ...old ? { standby: v.standby || undefined } : {},
     }
   }
@@ -42,6 +43,9 @@ export function askCluster(old, others, done) {
       { name: 'addresses', label: 'Addresses of the nodes', type: 'textarea', rows: 3, value: Object.entries(was.addresses || {}).map(pair => pair.join('=')).join('\n'), when: v => !byURL(v), required: true, hint: 'One a line: w1=10.0.0.1:1883' },
       { name: 'channel', label: 'Commands to devices', type: 'select', at: 'body.channel', options: [{ value: '', label: 'none' }, { value: 'emqx', label: 'over the API of EMQX 5 or 6, or else MQTT' }, { value: 'mqtt', label: 'over MQTT' }], value: was.channel?.kind || '', when: byURL },
       { name: 'listed_channel', label: 'Commands to devices', type: 'select', at: 'body.channel', options: [{ value: '', label: 'none' }, { value: 'mqtt', label: 'over MQTT' }], value: was.driver === 'static' ? was.channel?.kind || '' : '', when: v => !byURL(v) },
+      { name: 'sharing', label: 'Messages and sessions', type: 'select', value: was.sharing || '', options: [
+        { value: '', label: 'shared if a management API lists the nodes' },
+        { value: 'shared', label: 'shared by all nodes' }, { value: 'separate', label: 'separate on each node' }] },
       { name: 'tls', label: 'Connections to the nodes', type: 'select', at: ['body.tls', 'body.tls.insecure'], options: [{ value: '', label: 'plain TCP' }, { value: 'tls', label: 'TLS' }, { value: 'any', label: 'TLS with any certificate: not safe' }],
         value: !was.tls ? '' : was.tls.insecure ? 'any' : 'tls' },
       { name: 'ca', label: 'Authority of the nodes', at: 'body.tls.ca', value: was.tls?.ca, placeholder: 'file:/etc/turnout/ca.pem', when: v => v.tls === 'tls', hint: 'Empty: those of the system' },

@@ -1,0 +1,76 @@
+package api
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+// Applications asks all gateways about the clients of their application listeners. Each method returns within seconds.
+type Applications interface {
+	// ListApplications returns a summary of all, or with an id that one in full.
+	ListApplications(ctx context.Context, id string) client.ApplicationList
+	DisconnectApplication(ctx context.Context, id fsm.ApplicationID)
+}
+
+// ApplicationPath is the part of a path that names an application.
+type ApplicationPath struct {
+	Application string `path:"application" doc:"Id of an application, as in the list"`
+}
+
+func (a *API) registerApplications() {
+	const path = "/v1/applications/{application}"
+	register(a, RoleRead,
+		read("list-applications", "/v1/applications", "List applications that are connected or have a persistent session"),
+		func(ctx context.Context, _ *struct{}) (*answer[client.ApplicationList], error) {
+			return list(a.tables.Index(), a.listApplications(ctx, "")), nil
+		})
+	register(a, RoleRead, read("get-application", path, "Get an application with its filters and legs"), a.getApplication)
+	register(a, RoleOperate,
+		op("remove-application", http.MethodDelete, path, "Disconnect an application and forget its subscriptions"),
+		a.removeApplication)
+}
+
+func (a *API) listApplications(ctx context.Context, id string) client.ApplicationList {
+	if a.applications == nil {
+		return client.ApplicationList{Items: []client.Application{}}
+	}
+	return a.applications.ListApplications(ctx, id)
+}
+
+func (a *API) getApplication(ctx context.Context, in *ApplicationPath) (*answer[client.Application], error) {
+	index, found := a.tables.Index(), a.listApplications(ctx, in.Application)
+	switch {
+	case len(found.Items) > 0 && found.Items[0].ID == in.Application:
+		return list(index, found.Items[0]), nil
+	case found.Partial:
+		return nil, fsm.NewError(fsm.CodeNotFound, "", "no such application on the gateways that answered")
+	}
+	return nil, fsm.NewError(fsm.CodeNotFound, "", "no such application")
+}
+
+type removeApplicationInput struct {
+	ApplicationPath
+	WriteParams
+}
+
+func (a *API) removeApplication(ctx context.Context, in *removeApplicationInput) (*answer[client.WriteResult], error) {
+	if _, p := in.timeout(); p != nil {
+		return nil, p
+	}
+	found, err := a.getApplication(ctx, &in.ApplicationPath)
+	if err != nil {
+		return nil, err
+	}
+	id := fsm.ApplicationID{Listener: found.Body.Listener, User: found.Body.User, ClientID: found.Body.ClientID}
+	out := list(found.Index, client.WriteResult{Index: found.Index})
+	if found.Body.Persistent {
+		if out, err = a.write(ctx, &fsm.RemoveApplication{ID: id}, in.WriteParams, 0, false); err != nil {
+			return nil, err
+		}
+	}
+	a.applications.DisconnectApplication(ctx, id)
+	return out, nil
+}

@@ -1,0 +1,125 @@
+package applications
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/peer"
+)
+
+const (
+	checkPause = time.Second
+	// settleChecks is how many checks in a row must see the same. A reconnect or a new cluster takes less.
+	settleChecks = 5
+	// silentChecks applies instead to the applications of a gateway that does not answer.
+	silentChecks = 60
+	maxNamed     = 3 // applications in one alarm
+)
+
+func repeatCheck(ctx context.Context, check func()) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(checkPause):
+			check()
+		}
+	}
+}
+
+// gaps counts for each application the checks in a row at which it missed a leg.
+type gaps map[string]int
+
+// describeLasting takes the summaries of one check, and returns the text of the alarm.
+func (g *gaps) describeLasting(list []client.Application) string {
+	next, texts := gaps{}, []string(nil)
+	for _, a := range list {
+		if a.MissingLegs == 0 {
+			continue
+		}
+		if next[a.ID] = (*g)[a.ID] + 1; next[a.ID] >= settleChecks {
+			texts = append(texts, fmt.Sprintf("application %.64q misses %s (%d of %d legs missing)",
+				a.ClientID, a.Problem, a.MissingLegs, a.LegCount))
+		}
+	}
+	*g = next
+	if slices.Sort(texts); len(texts) > maxNamed {
+		texts = append(texts[:maxNamed], fmt.Sprintf("and %d more", len(texts)-maxNamed))
+	}
+	return strings.Join(texts, "; ")
+}
+
+// WatchConnections keeps the alarm for the applications of this gateway until ctx ends.
+func (o *Overview) WatchConnections(ctx context.Context) {
+	var seen gaps
+	repeatCheck(ctx, func() {
+		var list []client.Application
+		for _, a := range o.ListLocal() {
+			list = append(list, summarize(a, false))
+		}
+		o.Peer.SetAlarm(peer.AlarmApplicationLeg, seen.describeLasting(list))
+	})
+}
+
+// recordVersion is one state of a record.
+type recordVersion struct {
+	id      fsm.ApplicationID
+	version uint64
+}
+
+// Lead keeps the alarm for absent applications and corrects their records, until ctx ends. It is a duty of the leader.
+func (o *Overview) Lead(ctx context.Context) {
+	defer o.Peer.SetAlarm(peer.AlarmApplicationAway, "") // the next leader has it
+	var seen gaps
+	var outdated map[recordVersion]int // checks in a row
+	repeatCheck(ctx, func() {
+		topo, now := o.Tables.Topology(), time.Now().UnixMilli()
+		if len(topo.Applications) == 0 {
+			o.Peer.SetAlarm(peer.AlarmApplicationAway, seen.describeLasting(nil))
+			return
+		}
+		found, coverage := o.gatherConnected(ctx, "")
+		next, away := map[recordVersion]int{}, []client.Application(nil)
+		for _, record := range topo.Applications {
+			_, connected := found[record.ID]
+			if !connected && !record.Expired(now) {
+				away = append(away, summarize(describeRecord(topo, record), false))
+			}
+			correction := planCorrection(record, connected, now)
+			if correction == nil {
+				continue
+			}
+			key, needed := recordVersion{record.ID, record.Version}, settleChecks
+			if slices.Contains(coverage.Missing, string(record.Gateway)) {
+				needed = silentChecks
+			}
+			if next[key] = outdated[key] + 1; next[key] >= needed {
+				_, _ = o.Peer.Propose(ctx, correction) // the next check tries again
+			}
+		}
+		outdated = next
+		o.Peer.SetAlarm(peer.AlarmApplicationAway, seen.describeLasting(away))
+	})
+}
+
+// planCorrection returns the command that brings a record up to date, nil if it is. A gateway that crashes cannot
+// write that its applications have left, and their sessions would never expire.
+func planCorrection(record *fsm.Application, connected bool, now int64) fsm.Command {
+	corrected := *record
+	switch {
+	case connected && record.Left != 0: // its gateway was only cut off
+		corrected.Left = 0
+	case !connected && record.Left == 0:
+		corrected.Left = now
+	case record.Expired(now):
+		return &fsm.RemoveApplication{ID: record.ID, IfVersion: &record.Version}
+	default:
+		return nil
+	}
+	return &fsm.PutApplication{Application: corrected, IfVersion: &record.Version}
+}

@@ -1,0 +1,185 @@
+// Package applications shows the applications of all gateways to operators. It joins the replicated records with what
+// each gateway says about its connections, raises the alarms for missing legs, and on the leader tidies up the records.
+// It carries no messages.
+package applications
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/peer"
+)
+
+// Names of the calls between gateways.
+const (
+	callList       = "applications-list"
+	callDisconnect = "applications-disconnect"
+)
+
+const answerWait = 2 * time.Second
+
+// Values of client.Application.State.
+const (
+	stateConnected = "connected"
+	stateAway      = "away"
+	stateUnknown   = "unknown"
+)
+
+// Peer is this gateway among the others. *peer.Peer is one.
+type Peer interface {
+	AskAll(ctx context.Context, call string, request []byte) []peer.Reply
+	Propose(context.Context, fsm.Command) (fsm.Result, error)
+	SetAlarm(name, text string)
+}
+
+// Overview implements api.Applications. Set all fields before the peer opens.
+type Overview struct {
+	Tables *fsm.Tables
+	Peer   Peer
+	// ListLocal returns the applications that are connected to this gateway, with connection, filters and legs.
+	ListLocal       func() []client.Application
+	DisconnectLocal func(fsm.ApplicationID) bool
+}
+
+// Calls returns what other gateways may ask this one.
+func (o *Overview) Calls() map[string]peer.Call {
+	return map[string]peer.Call{callList: o.answerList, callDisconnect: o.answerDisconnect}
+}
+
+func identify(a *client.Application) fsm.ApplicationID {
+	return fsm.ApplicationID{Listener: a.Listener, User: a.User, ClientID: a.ClientID}
+}
+
+// hashID returns a name for paths and command lines. No part of an id contains U+0000.
+func hashID(id fsm.ApplicationID) string {
+	sum := sha256.Sum256([]byte(id.Listener + "\x00" + id.User + "\x00" + id.ClientID))
+	return hex.EncodeToString(sum[:8])
+}
+
+// summarize fills the fields that follow from the others. Without detail, it drops filters and legs.
+func summarize(a client.Application, detail bool) client.Application {
+	a.ID, a.FilterCount, a.LegCount = hashID(identify(&a)), len(a.Filters), len(a.Legs)
+	for _, leg := range a.Legs {
+		if leg.Problem != "" {
+			a.MissingLegs, a.Problem = a.MissingLegs+1, cmp.Or(a.Problem, leg.Name+": "+leg.Problem)
+		}
+	}
+	if !detail {
+		a.Filters, a.Legs = nil, nil
+	}
+	return a
+}
+
+// answerList returns a client.ApplicationList, which is partial if the rest does not fit into an answer.
+func (o *Overview) answerList(_ context.Context, id []byte) ([]byte, error) {
+	var out client.ApplicationList
+	for _, a := range o.ListLocal() {
+		if a = summarize(a, len(id) > 0); len(id) == 0 || a.ID == string(id) {
+			a.State = stateConnected
+			out.Items = append(out.Items, a)
+		}
+	}
+	for {
+		b, err := json.Marshal(out)
+		if err != nil || len(b) <= peer.MaxCallReply {
+			return b, err
+		}
+		out.Items, out.Partial = out.Items[:len(out.Items)/2], true
+	}
+}
+
+func (o *Overview) answerDisconnect(_ context.Context, hash []byte) ([]byte, error) {
+	for _, a := range o.ListLocal() {
+		if id := identify(&a); hashID(id) == string(hash) {
+			o.DisconnectLocal(id)
+		}
+	}
+	return nil, nil
+}
+
+// DisconnectApplication implements api.Applications.
+func (o *Overview) DisconnectApplication(ctx context.Context, id fsm.ApplicationID) {
+	ctx, cancel := context.WithTimeout(ctx, answerWait)
+	defer cancel()
+	o.Peer.AskAll(ctx, callDisconnect, []byte(hashID(id)))
+}
+
+// ListApplications implements api.Applications.
+func (o *Overview) ListApplications(ctx context.Context, id string) client.ApplicationList {
+	found, coverage := o.gatherConnected(ctx, id)
+	topo, now := o.Tables.Topology(), time.Now().UnixMilli()
+	for _, record := range topo.Applications {
+		if _, connected := found[record.ID]; connected || record.Expired(now) || id != "" && id != hashID(record.ID) {
+			continue
+		}
+		a := summarize(describeRecord(topo, record), id != "")
+		if record.Left == 0 && slices.Contains(coverage.Missing, string(record.Gateway)) {
+			a.State = stateUnknown
+		}
+		found[record.ID] = a
+	}
+	out := client.ApplicationList{Items: []client.Application{}, Coverage: coverage}
+	for _, id := range slices.SortedFunc(maps.Keys(found), fsm.ApplicationID.Compare) {
+		out.Items = append(out.Items, found[id])
+	}
+	return out
+}
+
+// gatherConnected asks all gateways. During a takeover, the newer connection counts.
+func (o *Overview) gatherConnected(
+	ctx context.Context, id string,
+) (found map[fsm.ApplicationID]client.Application, coverage client.Coverage) {
+	ctx, cancel := context.WithTimeout(ctx, answerWait)
+	defer cancel()
+	found = map[fsm.ApplicationID]client.Application{}
+	replies := o.Peer.AskAll(ctx, callList, []byte(id))
+	for _, reply := range replies {
+		if fsm.CodeOf(reply.Err) == fsm.CodeUnsupported { // an older release has no applications
+			continue
+		}
+		var list client.ApplicationList
+		if reply.Err != nil || json.Unmarshal(reply.Body, &list) != nil || list.Partial {
+			coverage.Missing = append(coverage.Missing, string(reply.ID))
+		}
+		for _, a := range list.Items {
+			other, twice := found[identify(&a)]
+			if a.Connection != nil && (!twice || a.Connection.Since.After(other.Connection.Since)) {
+				found[identify(&a)] = a
+			}
+		}
+	}
+	coverage.Partial = len(replies) == 0 || len(coverage.Missing) > 0
+	return found, coverage
+}
+
+// describeRecord describes an application that is not connected.
+func describeRecord(topo *fsm.Topology, record *fsm.Application) client.Application {
+	id := record.ID
+	a := client.Application{Listener: id.Listener, User: id.User, ClientID: id.ClientID, Persistent: true}
+	if a.State = stateAway; record.Left != 0 {
+		a.Left = new(time.UnixMilli(record.Left).UTC())
+		if record.ExpirySeconds != fsm.NeverExpires {
+			a.Expires = new(a.Left.Add(time.Duration(record.ExpirySeconds) * time.Second))
+		}
+	}
+	for _, f := range record.Filters {
+		a.Filters = append(a.Filters, f.Filter)
+	}
+	for _, leg := range topo.LegsOf(record.Clusters) {
+		state := record.Leg(leg)
+		out := client.ApplicationLeg{Name: topo.LegName(leg), Subscribed: state != nil && state.Subscribed}
+		if !out.Subscribed && len(record.Filters) > 0 {
+			out.Problem = "not subscribed until the application connects"
+		}
+		a.Legs = append(a.Legs, out)
+	}
+	return a
+}
