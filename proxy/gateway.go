@@ -15,6 +15,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/budget"
+	"github.com/turnout-mqtt/turnout/proxy/carry"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 	"github.com/turnout-mqtt/turnout/proxy/dial"
 	"github.com/turnout-mqtt/turnout/proxy/event"
@@ -43,6 +44,8 @@ type Options struct {
 	// Everywhere waits until the other gateways have applied what the tables contain, as far as these gateways can be reached, or until ctx ends. nil:
 	// there are no others.
 	Everywhere func(ctx context.Context)
+	// Ledger records the sessions of clusters that carry them. nil: no session is carried.
+	Ledger carry.Ledger
 	// Registry is asked under the policy ask. nil: it never answers.
 	Registry   Registry
 	Logger     *slog.Logger          // nil: no logs
@@ -66,6 +69,7 @@ type Gateway struct {
 	admission   *budget.Admission
 	brokers     *dial.Brokers
 	sessions    *session.Table
+	carrier     *carry.Carrier
 	traffic     *trafficCounters
 	evictions   *evict.Scheduler
 	monitor     *health.Monitor
@@ -147,6 +151,7 @@ func New(cfg Config, o Options) (*Gateway, error) {
 	}
 	sources, _ := cfg.sources() // validated
 	g.brokers = dial.NewBrokers(sources, o.Now)
+	g.carrier = carry.New(o.Tables, o.Ledger, g.brokers, o.Logger)
 	if g.cfg.MaxSessions == 0 {
 		g.cfg.MaxSessions = g.descriptors / 2
 	}
@@ -256,5 +261,5 @@ func (g *Gateway) Addrs() map[string]net.Addr {
 
 // hasFreeDescriptors reports whether there are descriptors for one more device. Each device counts as two, because it needs a connection to a node.
 func (g *Gateway) hasFreeDescriptors() bool {
-	return 2*g.sessions.Len()+2*int(g.pendingCount.Load()) < g.descriptors
+	return 2*g.sessions.Len()+2*int(g.pendingCount.Load())+g.carrier.Running() < g.descriptors
 }

@@ -196,6 +196,12 @@ func (g *Gateway) registerGauges(r prometheus.Registerer) error {
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "turnout_tls_handshakes", Help: "TLS handshakes under way.",
 		}, func() float64 { return float64(g.handshakes()) }),
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "turnout_carries_running", Help: "Sessions that this gateway is carrying from an old broker.",
+		}, func() float64 { return float64(g.carrier.Running()) }),
+		prometheus.NewCounterFunc(prometheus.CounterOpts{
+			Name: "turnout_carried_messages_total", Help: "Messages that devices were sent from their old sessions.",
+		}, func() float64 { return float64(g.carrier.Messages()) }),
 	)
 }
 

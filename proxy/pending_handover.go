@@ -43,9 +43,12 @@ func (p *pendingConn) handOver() {
 	early, ls := p.early, p.ls
 	g.monitor.NoteAccepted(place.Cluster, place.Node, p.identifyDevice())
 	p.noteSession(string(u.node.Name))
+	pair := relay.Pair{Device: p.dev, Upstream: u.conn, Framer: p.framer, Tally: g.traffic.cluster(place.Cluster), Rules: g.rules}
+	if g.carrier.Enabled() {
+		u.answer = p.attachCarrier(&info, &pair)
+	}
 	p.attempt, p.admitted = attempt{}, false // the session owns both now
 	p.done(resultAccepted)
-	pair := relay.Pair{Device: p.dev, Upstream: u.conn, Framer: p.framer, Tally: g.traffic.cluster(place.Cluster), Rules: g.rules}
 	s := g.sessions.Adopt(info, pair) // before the device gets its CONNACK, so that every connected device is listed
 	s.Start(early, u.answer)
 	g.evictions.Added(s)

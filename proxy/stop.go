@@ -68,6 +68,7 @@ func (g *Gateway) end(opened bool) {
 	if g.events != nil {
 		g.events.Close()
 	}
+	g.carrier.Close()
 	if opened {
 		g.endConnectionLog()
 	}

@@ -11,6 +11,7 @@ import (
 // number of packets in it.
 type Tally struct {
 	slots []slot
+	tap   Tap // see WithTap
 }
 
 type slot struct {
@@ -44,6 +45,10 @@ func (t *Tally) feed(loop, direction int, f *mqtt.Framer, chunk []byte) {
 		return
 	}
 	s := &t.slots[loop]
+	if t.tap != nil {
+		t.feedTapped(s, direction, f, chunk)
+		return
+	}
 	s.mu.Lock()
 	f.Feed(chunk, &s.counts[direction])
 	s.mu.Unlock()

@@ -1,0 +1,161 @@
+// Package carry makes a persistent MQTT session follow its device from one broker to another.
+//
+// A listener calls [Carrier.Attach] when a broker, the target, has accepted a device. The carrier then notes the
+// device's subscriptions (notes.go). If the session is at another broker, a source, it also starts a transfer
+// (transfer.go): it subscribes at the target (restore.go), drains and deletes the old session (source.go, proof.go),
+// and shows both brokers to the relay as one (layer.go, merge.go).
+//
+// The package stores neither messages nor credentials, and acknowledges no queued message in the device's place.
+// Everything about one device runs on its event loop. DESIGN.md has the reasons.
+package carry
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/dial"
+	"github.com/turnout-mqtt/turnout/proxy/event"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+	"github.com/turnout-mqtt/turnout/proxy/relay"
+)
+
+// Ledger records where sessions are and what they subscribe to.
+type Ledger interface {
+	// Note queues a change and returns at once. Changes are written in order. done may be nil.
+	Note(change fsm.SessionChange, done func(error))
+	// Prepare copies the device's retained messages and returns its subscriptions. It bounds its own time.
+	Prepare(ctx context.Context, owner fsm.SessionOwner, to fsm.Place) (subs []fsm.Subscription, complete bool)
+	// Switch returns nil once every gateway publishes to change.At and has finished its publishes to other places.
+	Switch(ctx context.Context, change fsm.SessionChange) error
+}
+
+// timing holds the waits of a transfer. Only tests change them.
+type timing struct {
+	tick       time.Duration // between two looks at the other waits
+	greeting   time.Duration // the device's CONNACK waits for that of a source
+	slow       time.Duration // the device waits for a silent broker or for the switch
+	giveUp     time.Duration // a source may be silent
+	ack        time.Duration // the device may leave all messages of a source unacknowledged
+	hold       time.Duration // newer messages wait for the queue, in total
+	pause      time.Duration // of silence before the marker
+	settle     time.Duration // for a device's first packets, and for a source's last messages
+	redelivery time.Duration // NATS takes to resend an unacknowledged message, with a margin
+}
+
+func defaultTiming() timing {
+	return timing{
+		tick: 50 * time.Millisecond, greeting: 250 * time.Millisecond, slow: 3 * time.Second, giveUp: 15 * time.Second,
+		ack: 30 * time.Second, hold: 5 * time.Minute, pause: 100 * time.Millisecond, settle: time.Second,
+		redelivery: 35 * time.Second,
+	}
+}
+
+// Carrier serves all devices of a gateway.
+type Carrier struct {
+	tables   *fsm.Tables
+	ledger   Ledger
+	brokers  *dial.Brokers
+	log      *slog.Logger
+	timing   timing
+	strikes  strikes
+	running  atomic.Int64
+	messages atomic.Uint64
+
+	ctx    context.Context
+	cancel context.CancelFunc
+	calls  sync.WaitGroup // goroutines that wait for the ledger
+}
+
+// New allocates. Without a ledger, the carrier is never enabled.
+func New(tables *fsm.Tables, ledger Ledger, brokers *dial.Brokers, log *slog.Logger) *Carrier {
+	c := &Carrier{tables: tables, ledger: ledger, brokers: brokers, log: log, timing: defaultTiming()}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
+	return c
+}
+
+// Close ends the calls to the ledger and waits for them. Stop the event loops first.
+func (c *Carrier) Close() {
+	c.cancel()
+	c.calls.Wait()
+}
+
+// Enabled reports whether any cluster carries sessions. If none does, the caller skips Attach.
+func (c *Carrier) Enabled() bool { return c.ledger != nil && c.tables.Topology().CarriesSessions() }
+
+// Running returns the number of transfers in progress.
+func (c *Carrier) Running() int { return int(c.running.Load()) }
+
+// Messages returns how many messages from old sessions devices have been sent.
+func (c *Carrier) Messages() uint64 { return c.messages.Load() }
+
+// Arrival is a device that a broker has just accepted.
+type Arrival struct {
+	Owner       fsm.SessionOwner
+	At          fsm.Place
+	StandbyOf   fsm.ClusterID // the device's own cluster if At is its standby, else 0
+	Connect     []byte        // as the device sent it; the carrier keeps it during a transfer
+	ProxyHeader []byte        // for sources that expect one
+	// Dial connects on the device's event loop.
+	Dial func(netip.AddrPort, event.Handler) (*event.Conn, error)
+}
+
+// Attach prepares a pair for the relay, on its event loop. answer is all that the broker has sent, beginning with the
+// CONNACK. Attach returns the bytes that the relay must send to the device first. The relay still owns and closes both
+// connections of the pair, and the carrier those that it dials.
+func (c *Carrier) Attach(a Arrival, pair *relay.Pair, answer []byte) []byte {
+	connect, err := mqtt.ParseConnect(a.Connect, false)
+	if err != nil || a.Owner.Key == "" {
+		return answer
+	}
+	length, _, _ := mqtt.PacketLength(answer, 0)
+	connack, err := mqtt.ParseConnack(answer[:length], connect.Version)
+	if err != nil {
+		return answer
+	}
+	stored := c.tables.StoredSession(a.Owner.Key, a.Owner.Tenant)
+	watched := c.tables.Topology().CarriesFrom(a.At.Cluster, cmp.Or(a.StandbyOf, a.At.Cluster))
+	if !watched && stored.At == (fsm.Place{}) && len(stored.Left) == 0 {
+		return answer
+	}
+	n := &notes{ledger: c.ledger, owner: a.Owner, at: a.At, version: connect.Version}
+	arrived := fsm.SessionChange{Connect: true, Clean: !isPersistent(&connect, &connack)}
+	if watched && !arrived.Clean {
+		pair.Tally = pair.Tally.WithTap(n)
+	}
+	// A device can be in the middle of a packet only after enhanced authentication. Its old session then waits.
+	if from := c.tables.SessionSources(a.Owner.Key, a.Owner.Tenant, a.At); len(from) > 0 && pair.Framer.AtBoundary() {
+		t := &transfer{
+			carrier: c, arrival: a, connect: connect, notes: n, arrived: arrived, resumed: connack.SessionPresent,
+		}
+		t.start(pair.Upstream, answer[:length], answer[length:], from, stored)
+		return nil
+	}
+	switch {
+	case connect.CleanStart:
+		arrived.Reset = true
+	case connack.SessionPresent, connect.Version == mqtt.V31: // 3.1 has no such flag
+	case stored.Complete && !stored.Clean && c.tables.Topology().SharesSessions(stored.At, a.At):
+		n.resetDue = true
+	default:
+		arrived.Reset = true
+	}
+	n.record(arrived)
+	return answer
+}
+
+// isPersistent reports whether a session outlasts its connection.
+func isPersistent(connect *mqtt.Connect, connack *mqtt.Connack) bool {
+	switch {
+	case connect.Version != mqtt.V5:
+		return !connect.CleanStart
+	case connack.HasSessionExpiry:
+		return connack.SessionExpiry > 0
+	}
+	return connect.SessionExpiry > 0
+}

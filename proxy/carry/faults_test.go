@@ -1,0 +1,215 @@
+package carry
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+	"github.com/turnout-mqtt/turnout/test/harness/await"
+	"github.com/turnout-mqtt/turnout/test/harness/tables"
+)
+
+func TestOldBrokerIsDown(t *testing.T) {
+	forVersions(t, 1, func(w *world) {
+		w.tables.Write(&fsm.UpdateNodes{Cluster: "west", Upsert: []fsm.NodeChange{tables.Up("n", "127.0.0.1:1")}})
+		device, east := w.arrive("east", false)
+		east.grant(1)
+		east.send(w.message(1, 1, "new"))
+		device.expect(w.connack(true, 0), w.message(1, 1, "new"))
+		w.expectOutcome("west", fsm.CarryUnreachable)
+		w.awaitPlainRelay()
+	})
+}
+
+func TestOldBrokerIsSlow(t *testing.T) {
+	forVersions(t, 1, func(w *world) {
+		w.shorten(&w.carrier.timing.greeting)
+		device, east := w.arrive("east", false)
+		east.grant(1)
+		w.resume("west")
+		device.expect(w.connack(true, 0))
+		east.send(w.message(1, 1, "new"))
+		w.shorten(&w.carrier.timing.slow)
+		device.expect(w.message(1, 1, "new"))
+		w.shorten(&w.carrier.timing.giveUp)
+		w.expectOutcome("west", fsm.CarryUnreachable)
+	})
+}
+
+func TestRefusalIsRetriedAtTheNextConnect(t *testing.T) {
+	w := newWorld(t, mqtt.V311, 1)
+	device, east := w.arrive("east", false)
+	east.grant(1)
+	w.resume("west").send(w.connack(false, 5))
+	device.expect(w.connack(true, 0))
+	w.expectOutcome("west", fsm.CarryRefused)
+
+	device, _ = w.arrive("east", true)
+	west := w.resume("west")
+	west.send(w.connack(true, 0), w.message(0, 0, "old"))
+	device.expect(w.connack(true, 0), w.message(0, 0, "old"))
+	w.finishDrain(west)
+	w.expectOutcome("west", fsm.CarryDone)
+}
+
+// In each case the old broker must get a plain DISCONNECT: no acknowledgement and no deletion.
+func TestNoDeletionWithoutProof(t *testing.T) {
+	for name, fault := range map[string]func(w *world, device, east, west *peer, marker []byte) fsm.CarryOutcome{
+		"the device dies": func(w *world, device, _, west *peer, marker []byte) fsm.CarryOutcome {
+			west.send(w.message(1, 1, "old"))
+			west.returnMarker(marker)
+			device.expect(w.message(1, 1, "old"))
+			device.close()
+			return fsm.CarryInterrupted
+		},
+		"the target dies": func(_ *world, _, east, _ *peer, _ []byte) fsm.CarryOutcome {
+			east.close()
+			return fsm.CarryInterrupted
+		},
+		"only an earlier marker returns": func(w *world, _, _, west *peer, marker []byte) fsm.CarryOutcome {
+			marker[len(marker)-1]++
+			west.returnMarker(marker)
+			w.shorten(&w.carrier.timing.giveUp)
+			return fsm.CarryNotEmpty
+		},
+		"the session has moved on": func(w *world, _, _, west *peer, marker []byte) fsm.CarryOutcome {
+			w.Note(fsm.SessionChange{Owner: pump, At: w.place("north"), Connect: true}, nil)
+			west.returnMarker(marker)
+			return fsm.CarryInterrupted
+		},
+		"the device acknowledges late": func(w *world, device, east, west *peer, _ []byte) fsm.CarryOutcome {
+			west.send(w.message(1, 1, "old"))
+			east.send(w.message(1, 1, "new"))
+			w.shorten(&w.carrier.timing.ack)
+			device.expect(w.message(1, 1, "old"), w.message(1, 1, "new"))
+			device.send(acked(mqtt.PUBACK, 1), w.message(0, 0, "up"), acked(mqtt.PUBACK, 1))
+			east.expect(w.message(0, 0, "up"), acked(mqtt.PUBACK, 1))
+			return fsm.CarryInterrupted
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			forVersions(t, 1, func(w *world) {
+				device, east, west := w.beginMove()
+				want := fault(w, device, east, west, west.takeMarker())
+				west.expect(disconnect, nil)
+				w.expectOutcome("west", want)
+			})
+		})
+	}
+}
+
+func TestUnconfirmedSwitch(t *testing.T) {
+	forVersions(t, 1, func(w *world) {
+		w.unconfirmed.Store(true)
+		device, east, west := w.beginMove()
+		w.shorten(&w.carrier.timing.slow)
+		east.send(w.message(0, 0, "new"))
+		device.expect(w.message(0, 0, "new"))
+		west.send(w.message(0, 0, "from the silent gateway"))
+		device.expect(w.message(0, 0, "from the silent gateway"))
+		device.close()
+		west.expect(disconnect, nil)
+		w.expectOutcome("west", fsm.CarryUnconfirmed)
+	})
+}
+
+func TestDeviceLeavesAfterItsQueue(t *testing.T) {
+	forVersions(t, 1, func(w *world) {
+		device, east, west := w.beginMove()
+		device.expectNothing()
+		device.send(disconnect)
+		east.expect(disconnect)
+		east.close()
+		device.close()
+		w.finishDrain(west)
+		w.expectOutcome("west", fsm.CarryDone)
+	})
+}
+
+func TestOldBrokerDiesWithinAMessage(t *testing.T) {
+	w := newWorld(t, mqtt.V311, 1)
+	device, _, west := w.beginMove()
+	west.takeMarker()
+	west.frozen.Store(true)
+	west.send(w.message(1, 1, strings.Repeat("x", 1<<20))[:1<<19])
+	await.True(t, "the first part", func() bool { return w.carrier.Messages() == 1 })
+	west.close()
+	device.expect(nil)
+	w.expectOutcome("west", fsm.CarryNotEmpty)
+}
+
+func TestCleanStartDeletesTheOldSession(t *testing.T) {
+	forVersions(t, 1, func(w *world) {
+		w.connect.CleanStart = true
+		device, _ := w.arrive("east", false)
+		device.expect(w.connack(false, 0))
+		w.expectCleanStart("west")
+		w.expectOutcome("west", fsm.CarryCleanStart)
+		if subs, _ := w.tables.Subscriptions(pump); len(subs) > 0 {
+			w.Errorf("still noted: %v", subs)
+		}
+	})
+}
+
+func TestEnhancedAuthenticationIsNotReplayed(t *testing.T) {
+	w := newWorld(t, mqtt.V5, 1)
+	w.connect.Properties = append(w.connect.Properties, 0x15, 0, 1, 'x')
+	device, east := w.arrive("east", false)
+	east.grant(1)
+	device.expect(w.connack(false, 0))
+	w.expectOutcome("west", fsm.CarryEnhancedAuth)
+}
+
+func TestSessionPresentTellsOfALoss(t *testing.T) {
+	for _, want := range []fsm.CarryOutcome{fsm.CarryUnknownSubscriptions, fsm.CarryFilterDenied, fsm.CarryNoSession} {
+		t.Run(want.String(), func(t *testing.T) {
+			forVersions(t, 1, func(w *world) {
+				unknown := want == fsm.CarryUnknownSubscriptions
+				w.Note(fsm.SessionChange{Owner: pump, At: w.place("west"), Incomplete: unknown}, nil)
+				device, east := w.arrive("east", false)
+				east.grant(map[fsm.CarryOutcome]byte{fsm.CarryFilterDenied: 0x80}[want])
+				west := w.resume("west")
+				west.send(w.connack(want != fsm.CarryNoSession, 0))
+				device.expect(w.connack(false, 0))
+				w.finishDrain(west)
+				w.expectOutcome("west", want)
+			})
+		})
+	}
+}
+
+func TestTargetClosesOnAFilter(t *testing.T) {
+	w := newWorld(t, mqtt.V311, 1)
+	for range maxStrikes {
+		device, east := w.arrive("east", false)
+		east.next()
+		east.close()
+		device.expect(nil)
+	}
+	device, _ := w.arrive("east", true)
+	west := w.resume("west")
+	west.send(w.connack(true, 0))
+	device.expect(w.connack(false, 0))
+	w.finishDrain(west)
+	w.expectOutcome("west", fsm.CarryFilterDenied)
+}
+
+func TestBrokersThatShareSessionsUndeclared(t *testing.T) {
+	w := newWorld(t, mqtt.V311, 1)
+	for i := range maxStrikes {
+		device, east := w.arrive("east", true)
+		if east.frozen.Store(true); i == 0 {
+			east.grant(1)
+		}
+		west := w.resume("west")
+		west.send(w.connack(true, 0))
+		west.returnMarker(west.takeMarker())
+		east.close() // taken over
+		device.expect(w.connack(true, 0), nil)
+		w.expectOutcome("west", fsm.CarryInterrupted)
+	}
+	device, _ := w.arrive("east", true)
+	device.expect(w.connack(true, 0))
+	w.expectOutcome("west", fsm.CarryShared)
+}

@@ -1,0 +1,76 @@
+package carry
+
+import (
+	"math"
+	"slices"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+)
+
+// Subscription options (5.0 §3.8.3.1).
+const (
+	optionQoS            = 0x03
+	optionRetainHandling = 0x30
+	optionNoRetained     = 0x20
+)
+
+// restore is the state of the device's subscriptions at the target.
+type restore struct {
+	waiting  []sentFilter
+	granted  []fsm.Subscription
+	inPlace  bool // an earlier connection has restored them
+	complete bool // all subscriptions of the old session are known
+	denied   bool // the target has refused one
+	qos2     bool // the old session may deliver with QoS 2
+}
+
+type sentFilter struct {
+	fsm.Subscription
+	packetID uint16
+}
+
+// subscribeAtTarget sends one SUBSCRIBE for each filter. A broker that closes on a denied filter thus shows which one.
+func (t *transfer) subscribeAtTarget(subs []fsm.Subscription, complete bool) {
+	r := &t.restore
+	if t.connect.CleanStart {
+		r.complete = true
+		return
+	}
+	r.qos2 = !complete || slices.ContainsFunc(subs, func(s fsm.Subscription) bool { return s.Options&optionQoS == 2 })
+	if r.complete = complete || r.inPlace; r.inPlace {
+		return
+	}
+	for i, sub := range subs {
+		if t.carrier.strikes.forbid(t.loop.Now(), step{t.arrival.Owner.Key, t.arrival.At, sub.Filter}) {
+			t.noteDenied(sub)
+			continue
+		}
+		id := uint16(math.MaxUint16 - i) // far from those that devices begin with
+		r.waiting = append(r.waiting, sentFilter{sub, id})
+		f := mqtt.Filter{Filter: sub.Filter, Options: sub.Options&^optionRetainHandling | optionNoRetained, ID: sub.ID}
+		t.layer.inject(mqtt.AppendFilter(nil, t.connect.Version, id, f))
+	}
+}
+
+// takeSuback reports whether a SUBACK of the target answers the transfer, and not the device.
+func (t *transfer) takeSuback(packet []byte) bool {
+	r := &t.restore
+	id, codes, ok := mqtt.ParseFilterCodes(packet, t.connect.Version)
+	i := slices.IndexFunc(r.waiting, func(f sentFilter) bool { return f.packetID == id })
+	if i < 0 {
+		return false
+	}
+	if sub := r.waiting[i].Subscription; ok && len(codes) == 1 && codes[0] < firstRefusal {
+		r.granted = append(r.granted, sub)
+	} else {
+		t.noteDenied(sub)
+	}
+	r.waiting = slices.Delete(r.waiting, i, i+1)
+	return true
+}
+
+func (t *transfer) noteDenied(sub fsm.Subscription) {
+	t.restore.denied = true
+	t.carrier.log.Debug("filter denied", "device", t.arrival.Owner.Key, "filter", sub.Filter[:min(len(sub.Filter), 256)])
+}
