@@ -133,7 +133,7 @@ func TestConsistencyIsDocumented(t *testing.T) {
 			}
 		}
 	}
-	if found != 19 {
+	if found != 21 {
 		t.Errorf("%d operations take a consistency", found)
 	}
 }
