@@ -24,5 +24,6 @@ func (n *Node) Abandon() {
 	if err := n.api.Close(ctx); err != nil {
 		n.log.Debug("close api", "error", err)
 	}
+	n.listeners.Abandon()
 	n.peer.Abandon()
 }

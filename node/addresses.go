@@ -4,7 +4,7 @@ import "net"
 
 // Addresses are where an open gateway listens, as "host:port".
 type Addresses struct {
-	Listeners         map[string]string // of devices, by name
+	Listeners         map[string]string // of devices and applications, by name
 	API, Peer, Gossip string
 }
 
@@ -12,6 +12,9 @@ type Addresses struct {
 func (n *Node) Addresses() Addresses {
 	a := Addresses{Listeners: map[string]string{}, Peer: n.peer.Addr(), Gossip: n.peer.GossipAddr(), API: text(n.api.Addr())}
 	for name, addr := range n.gateway.Addrs() {
+		a.Listeners[name] = text(addr)
+	}
+	for name, addr := range n.listeners.Addrs() {
 		a.Listeners[name] = text(addr)
 	}
 	return a

@@ -26,6 +26,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 	"github.com/turnout-mqtt/turnout/node/webhook"
 	"github.com/turnout-mqtt/turnout/proxy"
+	"github.com/turnout-mqtt/turnout/proxy/application"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 	"github.com/turnout-mqtt/turnout/proxy/listen"
 )
@@ -53,6 +54,7 @@ type Node struct {
 	takeover  *fleet.Takeover
 	directory *directory.Directory
 	router    *locate.Router
+	listeners *application.Server
 	webhook   *webhook.Webhook
 	registry  *registry.Registry
 	devices   entrance
@@ -87,6 +89,7 @@ func New(c Config, o Options) (*Node, error) {
 	n.fleet, n.takeover = fleet.New(n.tables, n.Drain), fleet.NewTakeover(n.tables)
 	calls := n.fleet.Calls()
 	maps.Copy(calls, n.takeover.Calls())
+	maps.Copy(calls, fleet.ServeClaims(n.answerClaim))
 	n.directory = directory.New()
 	n.fleet.UseDirectory(n.directory)
 	for name, call := range n.directory.Calls() {
@@ -159,6 +162,9 @@ func New(c Config, o Options) (*Node, error) {
 		return nil, err
 	}
 	n.connectRouter(strays)
+	if n.listeners, err = n.newApplicationServer(o); err != nil {
+		return nil, err
+	}
 	n.fleet.TellMonitor(n.gateway.Monitor())
 	n.fleet.TellPulses(n.gateway.Pulses)
 	n.serveDevicesWith(n.gateway)
@@ -200,6 +206,9 @@ func (n *Node) Open(ctx context.Context) error {
 	n.startDirectory(duties)
 	n.wg.Go(func() { n.runRouter(duties) })
 	if err := n.gateway.Open(ctx); err != nil {
+		return err
+	}
+	if err := n.openApplicationListeners(ctx); err != nil {
 		return err
 	}
 	n.serving.Store(true)

@@ -37,6 +37,9 @@ func (n *Node) Close(ctx context.Context) error {
 		if n.serving.Load() {
 			n.releaseDevices(ctx)
 		}
+		applications, cancel := context.WithTimeout(ctx, goodbyeShare/2)
+		defer cancel()
+		n.listeners.Close(applications) // after the devices, to hear their last messages
 		n.stopping.Store(true)
 		requests, cancel := context.WithTimeout(ctx, requestsShare)
 		defer cancel()

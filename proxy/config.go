@@ -59,7 +59,7 @@ type Config struct {
 	ConnectionLogBytes int `yaml:"connection_log_bytes"`
 }
 
-// ListenerConfig is one address for devices.
+// ListenerConfig is one address for devices or for applications.
 type ListenerConfig struct {
 	Name    string     `yaml:"name"`    // label in metrics: 1–32 of a–z, 0–9, '-' and '_'
 	Address string     `yaml:"address"` // host:port; port 0 takes a free one
@@ -80,6 +80,11 @@ type ListenerConfig struct {
 	WebSocketOrigins []string `yaml:"websocket_origins"`
 	// Forwarded names the HTTP proxies in front of a WebSocket listener; nil: none.
 	Forwarded *ForwardedConfig `yaml:"forwarded"`
+	// Role is RoleDevice (also when empty) or RoleApplication. The fields below are for applications.
+	Role           string   `yaml:"role"`
+	Clusters       []string `yaml:"clusters"`         // that they reach, and that receive their credentials; "*": all
+	Users          []string `yaml:"users"`            // user names or certificate names that may connect; "*": anybody
+	MaxPacketBytes int      `yaml:"max_packet_bytes"` // in both directions; 0: 16 MiB
 }
 
 // ForwardedConfig says who may state a device's address in an HTTP header. It is separate from Trusted, because a TCP
@@ -206,6 +211,9 @@ func (l *ListenerConfig) validate() error {
 	}
 	if _, _, err := net.SplitHostPort(l.Address); err != nil {
 		return fmt.Errorf("address: must be host:port")
+	}
+	if err := l.validateRole(); err != nil {
+		return err
 	}
 	if l.TLS != nil {
 		if err := l.TLS.Validate(); err != nil {

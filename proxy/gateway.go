@@ -254,7 +254,9 @@ func (g *Gateway) Addrs() map[string]net.Addr {
 	defer g.mu.Unlock()
 	addrs := make(map[string]net.Addr, len(g.listeners))
 	for _, l := range g.listeners {
-		addrs[l.cfg.Name] = l.ln.Addr()
+		if l.ln != nil {
+			addrs[l.cfg.Name] = l.ln.Addr()
+		}
 	}
 	return addrs
 }

@@ -56,6 +56,9 @@ func newListener(cfg ListenerConfig, number int, g *Gateway) (*listener, error) 
 
 // listen binds the address and begins to accept. Errors of accept, such as a lack of descriptors, are logged and retried.
 func (l *listener) listen(ctx context.Context, g *Gateway) error {
+	if l.cfg.Role == RoleApplication {
+		return nil
+	}
 	options := event.ListenOptions{DeferAccept: g.cfg.DeferAccept, Listen: g.listen, Name: "listener/" + l.cfg.Name}
 	ln, err := g.events.Listen(ctx, l.cfg.Address, options,
 		func(c *event.Conn) { g.accept(l, c) },

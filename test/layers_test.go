@@ -54,8 +54,8 @@ var rooms = map[string]room{
 	"proxy/budget":       {[]string{"fsm"}, "limits answer yes or no; what a refused device is told is decided in proxy"},
 	"proxy":              {[]string{"fsm", "proxy/carry", "proxy/cause", "proxy/dial", "proxy/connlog", "proxy/event", "proxy/evict", "proxy/session", "proxy/health", "proxy/mqtt", "proxy/relay", "proxy/websocket", "proxy/budget", "proxy/listenertls", "proxy/proxyheader", "proxy/route", "proxy/listen"}, "the entrance decides from tables; how they replicate is not its business"},
 	"api":                {[]string{"fsm", "api/client", "api/console", "api/devicelist", "api/yamlfile", "proxy/textfile", "proxy/listen"}, "handlers speak to interfaces of their own; node fills them"},
-	"node/fleet":         {[]string{"proxy/cause", "proxy/health", "fsm", "api", "api/client", "node/peer", "node/series", "proxy", "proxy/connlog", "proxy/route"}, "it asks every gateway over the peer port for what its proxy knows, and answers the admin API in its types"},
-	"node":               {[]string{"fsm", "node/locate", "node/adopt", "node/outage", "node/directory", "node/filewatch", "node/fleet", "node/moves", "node/peer", "node/registry", "node/series", "node/upstream", "node/upstream/driver", "node/webhook", "proxy", "proxy/connlog", "api", "api/client", "api/yamlfile", "proxy/route", "node/peer/credentials", "node/peer/backup", "node/peer/recovery", "proxy/listen"}, "the only place where the parts meet"},
+	"node/fleet":         {[]string{"proxy/application", "proxy/cause", "proxy/health", "fsm", "api", "api/client", "node/peer", "node/series", "proxy", "proxy/connlog", "proxy/route"}, "it asks every gateway over the peer port for what its proxy knows, and answers the admin API in its types"},
+	"node":               {[]string{"proxy/application", "proxy/application/preface", "fsm", "node/locate", "node/adopt", "node/outage", "node/directory", "node/filewatch", "node/fleet", "node/moves", "node/peer", "node/registry", "node/series", "node/upstream", "node/upstream/driver", "node/webhook", "proxy", "proxy/connlog", "api", "api/client", "api/yamlfile", "proxy/route", "node/peer/credentials", "node/peer/backup", "node/peer/recovery", "proxy/listen"}, "the only place where the parts meet"},
 	"node/directory":     {[]string{"fsm", "proxy/session", "node/peer/durable"}, "it follows the table of sessions; the network and the receiver of events are behind interfaces"},
 	"node/moves":         {[]string{"fsm", "api/client", "node/fleet", "proxy", "proxy/budget", "proxy/route"}, "it decides from tables and from what the gateways answer; sessions are closed by those who have them"},
 	"node/applications":  {[]string{"fsm", "api/client", "node/peer"}, "it reports on applications, and carries no messages"},
@@ -88,6 +88,10 @@ var rooms = map[string]room{
 
 	"node/upstream/driver": {[]string{"fsm", "proxy/cause", "proxy/dial", "proxy/textfile"}, "what all broker products share; it knows none of them"},
 	"node/upstream/emqx":   {[]string{"fsm", "node/upstream/driver"}, "one product's API; polling and commands are the same for all"},
+
+	"proxy/application":         {[]string{"fsm", "proxy/application/packet", "proxy/application/preface", "proxy/cause", "proxy/listen", "proxy/mqtt", "proxy/proxyheader", "proxy/route"}, "where devices are and how gateways talk is behind interfaces"},
+	"proxy/application/packet":  {[]string{"proxy/mqtt"}, "packets, whoever sends them"},
+	"proxy/application/preface": {[]string{"proxy/event", "proxy/mqtt", "proxy/proxyheader", "proxy/websocket"}, "the transports of device listeners on a blocking connection"},
 
 	"test/harness/tables": {[]string{"fsm"}, "replicated tables without Raft, for the tests of packages that read them"},
 	"test/harness/await":  {nil, "how tests wait, whatever for"},
@@ -123,7 +127,7 @@ var owners = map[string]struct {
 	"github.com/mochi-mqtt/server/v2":                         {[]string{"test/harness"}, "no embedded broker in the product"},
 	"github.com/chromedp":                                     {nil, "the browser is for test files"},
 	"github.com/anishathalye/porcupine":                       {[]string{"test/linear"}, "a checker of histories is for tests"},
-	"github.com/eclipse/paho.golang":                          {[]string{"node/upstream", "test/harness"}, "the gateway is no MQTT client but on the command channel"},
+	"github.com/eclipse/paho.golang":                          {[]string{"proxy/application/packet", "node/upstream", "test/harness"}, "the gateway is no MQTT client but on the command channel and for applications"},
 	"github.com/eclipse/paho.mqtt.golang":                     {[]string{"node/upstream", "test/harness"}, "the gateway is no MQTT client but on the command channel"},
 	"k8s.io":                                                  {nil, "the types of Kubernetes are for the tests of deploy/, never linked into the product"},
 	"sigs.k8s.io":                                             {nil, "as k8s.io"},

@@ -1,21 +1,30 @@
 package locate
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 )
 
-// DeviceKey returns the shortest device key that a topic may name, empty if it names none. It asks nobody. Messages
-// with different keys can be routed at the same time without changing the order that any device sees.
-func (r *Router) DeviceKey(topic string) fsm.DeviceKey {
-	topo := r.Tables.Topology()
-	for _, template := range topo.DeviceTopics() {
+// DeviceKey returns the shortest reading of a topic that has a record, or else the shortest; "" if the topic matches no
+// device topic. It asks no gateway. The listener keeps the order of the messages that have one key.
+func (r *Router) DeviceKey(topic string) (shortest fsm.DeviceKey) {
+	topo, t := r.Tables.Topology(), r.templates.Load()
+	if t == nil || t.of != topo {
+		t = &templates{topo, topo.DeviceTopics()}
+	}
+	slashes := strings.Count(topo.Settings.Identity, "/")
+	for _, template := range t.list {
 		for key := range template.Keys(topic) {
-			if strings.Count(string(key), "/") >= strings.Count(topo.Settings.Identity, "/") {
+			if strings.Count(string(key), "/") < slashes {
+				continue
+			}
+			if _, found := r.Tables.Device(key); found {
 				return key
 			}
+			shortest = cmp.Or(shortest, key)
 		}
 	}
-	return ""
+	return shortest
 }

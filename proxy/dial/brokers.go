@@ -36,15 +36,11 @@ func (b *Brokers) AcceptsDevices(ctx context.Context, c *fsm.Cluster, n fsm.Node
 func (b *Brokers) CheckNode(
 	ctx context.Context, c *fsm.Cluster, n fsm.Node, timeout time.Duration,
 ) (why cause.Cause, unclear bool) {
-	target := Target{Address: n.Address, ProxyHeader: c.Spec.ProxyProtocol != fsm.ProxyNone, Timeout: timeout}
-	link := cause.Link{Address: n.Address, ProxyHeader: target.ProxyHeader, TLS: c.Spec.TLS != nil}
-	if link.TLS {
-		link.ServerName = c.Spec.TLS.ServerName
-		var err error
-		if target.TLS, err = b.TLS.Config(c.ID, *c.Spec.TLS, n.Address); err != nil {
-			return cause.Node(&cause.CAError{Err: err}, link), false
-		}
+	target, link, err := b.describeTarget(c, n)
+	if err != nil {
+		return cause.Node(err, link), false
 	}
+	target.Timeout = timeout
 	connack, step, err := Dialer(b.dialTCP).Probe(ctx, target)
 	if err == nil && !connack.CannotServe() {
 		return cause.Cause{}, false

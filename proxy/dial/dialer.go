@@ -5,6 +5,7 @@
 package dial
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -25,10 +26,11 @@ const ProbeTimeout = 3 * time.Second
 
 // Target is an MQTT port and what it expects before the CONNECT.
 type Target struct {
-	Address     string // "host:port"
-	ProxyHeader bool
-	TLS         *tls.Config   // nil: plain TCP
-	Timeout     time.Duration // of a probe; 0: ProbeTimeout
+	Address      string // "host:port"
+	ProxyHeader  bool
+	ClientHeader []byte        // the PROXY header to send; nil: one that names the gateway
+	TLS          *tls.Config   // nil: plain TCP
+	Timeout      time.Duration // of a probe; 0: ProbeTimeout
 }
 
 // Dialer opens a TCP connection, like [net.Dialer.DialContext]. Its methods add the further steps.
@@ -42,7 +44,11 @@ func (d Dialer) Connect(ctx context.Context, t Target) (net.Conn, cause.Step, er
 	}
 	if t.ProxyHeader {
 		// A LOCAL header would say the same, but without addresses EMQX takes the next bytes for a part of it.
-		if _, err := proxyproto.HeaderProxyFromAddrs(2, conn.LocalAddr(), conn.RemoteAddr()).WriteTo(conn); err != nil {
+		var header io.WriterTo = proxyproto.HeaderProxyFromAddrs(2, conn.LocalAddr(), conn.RemoteAddr())
+		if t.ClientHeader != nil {
+			header = bytes.NewReader(t.ClientHeader)
+		}
+		if _, err := header.WriteTo(conn); err != nil {
 			_ = conn.Close()
 			return nil, cause.Connecting, err
 		}

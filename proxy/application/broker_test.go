@@ -1,0 +1,138 @@
+package application
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"testing/synctest"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/application/packet"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+	"github.com/turnout-mqtt/turnout/test/harness/tables"
+)
+
+// broker keeps filters and answers everything except messages, which the test sends and acknowledges.
+type broker struct {
+	mu sync.Mutex
+	behaviour
+	links    []*peer
+	sessions map[string]map[string]bool // filters by client identifier
+}
+
+type behaviour struct {
+	down, frozen, only311 bool
+	refusal               byte
+	denied                string // a filter
+	offers                packet.Properties
+}
+
+func (w *world) addNode(name string, how behaviour) (*broker, fsm.NodeChange) {
+	b := &broker{behaviour: how, sessions: map[string]map[string]bool{}}
+	w.brokers.Store(name+":1883", b)
+	return b, tables.Up(name, name+":1883")
+}
+
+func (w *world) addBroker(name string, how behaviour) *broker {
+	b, node := w.addNode(name, how)
+	w.AddCluster(fsm.ClusterName(name), 1, node)
+	synctest.Wait()
+	return b
+}
+
+func (b *broker) behave(how behaviour) {
+	b.mu.Lock()
+	if b.behaviour = how; how.down {
+		for _, p := range b.links {
+			p.Close()
+		}
+	}
+	b.mu.Unlock()
+	synctest.Wait()
+}
+
+func (b *broker) listLinks() []*peer {
+	synctest.Wait()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.links
+}
+
+// link returns the newest accepted connection.
+func (b *broker) link() *peer { return b.listLinks()[len(b.listLinks())-1] }
+
+func (b *broker) has(filter string) bool {
+	synctest.Wait()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.sessions["app"][filter]
+}
+
+func (w *world) dialBroker(_ context.Context, _ *fsm.Cluster, n fsm.Node, _ []byte) (net.Conn, error) {
+	found, _ := w.brokers.Load(n.Address)
+	b := found.(*broker)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.down {
+		return nil, errors.New("connection refused")
+	}
+	near, far := net.Pipe()
+	p := newPeer(w.t, near, 0)
+	go p.readPackets(bufio.NewReader(p), func(r received) bool {
+		reply, handled := b.answerPacket(p, r)
+		if reply != nil {
+			go p.Write(reply) // a pipe has no buffer
+		}
+		return handled
+	})
+	return far, nil
+}
+
+func (b *broker) answerPacket(p *peer, r received) (reply []byte, handled bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	switch t := r.Type(); {
+	case b.frozen:
+		return nil, true
+	case t == mqtt.CONNECT:
+		return b.answerConnect(p, r), true
+	case t == mqtt.PINGREQ:
+		return []byte{0xD0, 0}, true
+	case t == mqtt.SUBSCRIBE || t == mqtt.UNSUBSCRIBE:
+		request, _ := packet.ParseRequest(r.Header, r.body, p.version)
+		f := request.Filters[0]
+		b.sessions[string(p.connect.ClientID)][f.Text] = t == mqtt.SUBSCRIBE && f.Text != b.denied
+		if f.Text == b.denied {
+			f.QoS = mqtt.CodeNotAuthorized
+		}
+		return packet.Ack{Type: t + 1, ID: request.ID, Codes: []byte{f.QoS}}.Append(nil, p.version), true
+	case t == mqtt.DISCONNECT:
+		p.Close()
+	}
+	return nil, false
+}
+
+func (b *broker) answerConnect(p *peer, r received) []byte {
+	c, err := mqtt.ParseConnect(append(r.Append(nil), r.body...), true)
+	switch p.connect, p.version = c, c.Version; {
+	case err != nil:
+		p.t.Errorf("the gateway sent a bad CONNECT: %v", err)
+	case b.only311 && c.Version == mqtt.V5:
+		return []byte{0x20, 2, 0, 1}
+	case b.refusal != 0:
+		return []byte{0x20, 3, 0, b.refusal, 0}
+	}
+	id := string(c.ClientID)
+	for _, old := range b.links {
+		if string(old.connect.ClientID) == id {
+			old.Close()
+		}
+	}
+	present := b.sessions[id] != nil && !c.CleanStart
+	if b.links = append(b.links, p); !present {
+		b.sessions[id] = map[string]bool{}
+	}
+	return packet.AppendAcceptance(nil, c.Version, present, &b.offers)
+}

@@ -1,0 +1,215 @@
+package application
+
+import (
+	"fmt"
+	"net"
+	"sync"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/turnout-mqtt/turnout/proxy/application/packet"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+)
+
+const (
+	idsPerLeg = 65535 / maxLegs
+	// legWindow bounds the unacknowledged messages of a leg, so that an identifier rests long before it returns.
+	legWindow = idsPerLeg / 4
+	// prefetch is the largest Receive Maximum that brokers are told.
+	prefetch = 4 * legWindow
+)
+
+// deliveries are the messages on their way to the application. The session's lock guards them.
+type deliveries struct {
+	turns  queue[*leg]        // legs with messages in their inbox
+	open   map[uint16]receipt // by the application's packet identifier
+	bytes  int                // in all inboxes
+	room   sync.Cond          // bytes has fallen
+	count  uint64
+	metric prometheus.Counter
+}
+
+// delivery is a message as its broker sent it.
+type delivery struct {
+	packet.Publish
+	link *link
+	cost int
+}
+
+// receipt is what a broker is owed for a message.
+type receipt struct {
+	link *link
+	id   uint16
+	qos  byte
+}
+
+func (r receipt) send() {
+	switch r.qos {
+	case 1:
+		r.link.sendAck(mqtt.PUBACK, r.id)
+	case 2:
+		r.link.sendAck(mqtt.PUBREC, r.id)
+	}
+}
+
+// deriveID gives a resent message the same packet identifier on every gateway [MQTT-4.4.0-1].
+func deriveID(slot, brokerID uint16) uint16 { return 1 + slot*idsPerLeg + brokerID%idsPerLeg }
+
+func (k *link) readPublish(h packet.Header) error {
+	s, l, cost := k.session, k.leg, h.Length+messageOverhead
+	if h.Size() > s.listener.MaxPacketBytes {
+		return k.skipPublish(h)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	// A small allowance keeps a quiet leg going while busy ones have used up the memory.
+	for s.inbound.bytes >= queueBytes && l.inboxBytes+cost > bufferBytes && !k.out.closed {
+		k.paused = true
+		s.inbound.room.Wait()
+		k.paused = false
+		k.progress++
+	}
+	if k.out.closed {
+		return net.ErrClosed
+	}
+	l.chargeInbox(cost)
+	blocks := k.in.Buffered() < h.Length
+	if blocks {
+		s.mu.Unlock()
+	}
+	body, err := packet.ReadBody(k.in, h)
+	if blocks {
+		s.mu.Lock()
+	}
+	var p packet.Publish
+	if err == nil {
+		p, err = packet.ParsePublish(h, body, k.version)
+	}
+	// NATS repeats an unacknowledged message on the same connection.
+	if err != nil || p.Dup && s.inbound.open[deriveID(l.slot, p.ID)] == (receipt{k, p.ID, p.QoS}) {
+		l.chargeInbox(-cost)
+		return err
+	}
+	k.matchFilters(&p)
+	if l.inbox.push(delivery{p, k, cost}); l.inbox.len() == 1 {
+		s.inbound.turns.push(l)
+		s.deliverMessages()
+	}
+	return nil
+}
+
+func (l *leg) chargeInbox(cost int) {
+	in := &l.session.inbound
+	l.inboxBytes += cost
+	in.bytes += cost
+	if cost < 0 && (in.bytes < queueBytes*7/8 || l.inboxBytes == 0) {
+		in.room.Broadcast()
+	}
+}
+
+// skipPublish discards a message above the listener's limit without holding it in memory.
+func (k *link) skipPublish(h packet.Header) error {
+	const longestHead = 2 + 65535 + 2 // topic and packet identifier
+	head, err := packet.ReadBody(k.in, packet.Header{Length: min(h.Length, longestHead)})
+	if err != nil {
+		return err
+	}
+	p, err := packet.ParsePublish(h, head, mqtt.V311)
+	if err != nil {
+		return err
+	}
+	if _, err := k.in.Discard(h.Length - len(head)); err != nil {
+		return err
+	}
+	k.session.mu.Lock()
+	defer k.session.mu.Unlock()
+	k.dropOversized(&p, h.Size(), "the listener's max_packet_bytes")
+	return nil
+}
+
+// dropOversized acknowledges a message that cannot be delivered [MQTT-3.1.2-25]. Otherwise a few of them would fill
+// the broker's window for good.
+func (k *link) dropOversized(p *packet.Publish, size int, limit string) {
+	k.leg.warning = fmt.Sprintf("dropped a message of %d bytes on %.128q: it exceeds %s", size, p.Topic, limit)
+	k.session.noteRefusal(reasonTooLarge, k.leg.warning)
+	receipt{k, p.ID, p.QoS}.send()
+}
+
+// matchFilters makes up for a broker without MQTT 5: it adds subscription identifiers, and notes a message that only
+// a shared subscription explains.
+func (k *link) matchFilters(p *packet.Publish) {
+	s := k.session
+	needsIDs := s.subs.anyID && !k.hasSubscriptionIDs()
+	if !needsIDs && (k.shares || !s.subs.anyShared) {
+		return
+	}
+	topic, byShared, byPlain := string(p.Topic), false, false
+	for text, f := range s.subs.filters {
+		if packet.Matches(text, topic) {
+			_, shared := packet.CutShare(text)
+			byShared, byPlain = byShared || shared, byPlain || !shared
+			if needsIDs && f.Identifier != 0 {
+				p.AddSubscriptionID(f.Identifier)
+			}
+		}
+	}
+	if byShared && !byPlain && !k.shares {
+		k.shares = true
+		k.updateSubscribed()
+	}
+}
+
+// deliverMessages serves the legs in turn until none can go on. The caller holds s.mu.
+func (s *session) deliverMessages() {
+	if !s.accepted || s.ctx.Err() != nil {
+		return
+	}
+	in := &s.inbound
+	for blocked := 0; blocked < in.turns.len() && !s.out.isFull() && len(in.open) < int(s.connect.ReceiveMaximum); {
+		l := in.turns.pop()
+		if blocked++; l.deliverNext() {
+			blocked = 0
+		}
+		if l.inbox.len() > 0 {
+			in.turns.push(l)
+		}
+	}
+}
+
+// deliverNext passes on the oldest message of a leg, unless it has to wait.
+func (l *leg) deliverNext() bool {
+	s, next := l.session, l.inbox.first()
+	id := deriveID(l.slot, next.ID)
+	if next.QoS > 0 && (l.unacked >= legWindow || s.inbound.open[id].link != nil) {
+		return false
+	}
+	if next.Retain && s.subs.changing { // brokers send the SUBACK first, and some clients rely on it
+		return false
+	}
+	d := l.inbox.pop()
+	l.chargeInbox(-d.cost)
+	if size := d.Size(s.connect.Version); !s.fitsApplication(size) {
+		d.link.dropOversized(&d.Publish, size, "the application's Maximum Packet Size")
+		return true
+	}
+	if d.QoS > 0 {
+		s.inbound.open[id] = receipt{d.link, d.ID, d.QoS}
+		l.unacked++
+		d.ID, d.QoS = id, 1
+	}
+	s.out.buffer = d.Append(s.out.buffer, s.connect.Version)
+	s.out.wake()
+	s.inbound.count++
+	s.inbound.metric.Inc()
+	return true
+}
+
+// settleDelivery passes the application's PUBACK on to the broker. The caller holds s.mu.
+func (s *session) settleDelivery(id uint16) {
+	if r, ok := s.inbound.open[id]; ok {
+		delete(s.inbound.open, id)
+		r.link.leg.unacked--
+		r.send()
+		s.deliverMessages()
+	}
+}

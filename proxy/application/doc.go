@@ -1,0 +1,17 @@
+// Package application serves backends that want the whole fleet behind one MQTT connection.
+//
+// For each application it opens one connection, a leg, to every cluster, or to every node of a cluster whose nodes
+// share nothing. Subscriptions go to all legs, and a PUBLISH goes to the leg of its device. Brokers check the
+// credentials and keep the messages: the package acknowledges only what the far end has acknowledged.
+//
+//	server.go, admit.go    listeners; from accept to the CONNACK
+//	session.go, ending.go  one application: reading its packets; closing
+//	legs.go, dial.go       which legs exist; connecting them
+//	link.go                one connection of a leg
+//	deliver.go             messages to the application
+//	publish.go, batch.go   messages from the application
+//	subscribe.go           subscriptions on all legs
+//	record.go, claim.go    the replicated part of a session; takeover
+//
+// DESIGN.md has the reasons, the locks and the invariants.
+package application

@@ -1,0 +1,144 @@
+package application
+
+import (
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/application/packet"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+)
+
+// ending is why the connection of an application ends.
+type ending struct {
+	reason string // label of a metric
+	code   byte   // of the DISCONNECT; 0: none is sent
+	text   string
+}
+
+func (e *ending) Error() string { return e.text }
+
+var (
+	endDisconnect = &ending{"disconnect", 0, "the application sent DISCONNECT"}
+	endLost       = &ending{"connection_lost", 0, "the connection broke"}
+	endKeepAlive  = &ending{"keep_alive", mqtt.CodeKeepAliveTimeout, "no packet came within the keep alive"}
+	endNotReading = &ending{"not_reading", 0, "the application stopped reading"}
+	endTakenOver  = &ending{"taken_over", mqtt.CodeSessionTakenOver, "another instance has this client identifier"}
+	endBlocked    = &ending{"blocked", mqtt.CodeAdministrativeAction, "an operator has blocked this client"}
+	endRemoved    = &ending{"removed", mqtt.CodeAdministrativeAction, "an operator has removed the session"}
+	endOutdated   = &ending{"outdated", mqtt.CodeUnspecifiedError, "the session was resumed from outdated tables"}
+	endShutdown   = &ending{"shutdown", mqtt.CodeServerShuttingDown, "the gateway is stopping"}
+)
+
+func explainReadError(err error) *ending {
+	if e, ok := errors.AsType[*ending](err); ok {
+		return e
+	}
+	if e, ok := errors.AsType[*packet.Error](err); ok {
+		return &ending{"bad_packet", e.Code, e.Text}
+	}
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return endKeepAlive
+	}
+	return endLost
+}
+
+// findEnding returns nil while the connection lasts.
+func (s *session) findEnding() *ending {
+	e, _ := context.Cause(s.ctx).(*ending)
+	return e
+}
+
+// noteDisconnect keeps the application's DISCONNECT for the brokers. The caller holds s.mu.
+func (s *session) noteDisconnect(body []byte) error {
+	d, err := packet.ParseDisconnect(body, s.connect.Version)
+	if err != nil {
+		return err
+	}
+	if s.expiry == 0 && d.SessionExpiry != nil && *d.SessionExpiry > 0 { // §3.14.2.2.2
+		return &packet.Error{Code: mqtt.CodeProtocolError, Text: "DISCONNECT sets a session expiry, but CONNECT had none"}
+	}
+	if s.farewell = d; d.Code != mqtt.CodeSuccess {
+		s.farewell.Code = packet.CodeWithWill
+	}
+	return endDisconnect
+}
+
+// findFinalExpiry returns how long the session outlives the connection. The caller holds s.mu.
+func (s *session) findFinalExpiry() uint32 {
+	if s.farewell.SessionExpiry != nil {
+		return *s.farewell.SessionExpiry
+	}
+	return s.expiry
+}
+
+// finish lets the messages that the application has sent reach their brokers, and says goodbye to both sides.
+func (s *session) finish() {
+	e := s.findEnding()
+	s.srv.metrics.closed.WithLabelValues(s.listener.Name, e.reason).Inc()
+	s.log.Info("application disconnected", "reason", e.reason, "detail", e.text)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if e != endDisconnect && e != endShutdown {
+		s.farewell.Code = packet.CodeWithWill
+	}
+	if s.farewell.Code == packet.CodeWithWill && e != endTakenOver {
+		s.publishOrphanedWill()
+	}
+	limit := lingerTime
+	if e == endDisconnect || e == endLost {
+		limit = s.srv.timers.hold
+	}
+	s.waitUntil(s.legsCtx, limit, s.isFlushed)
+	s.stopLegs()
+	if e.code != 0 {
+		s.out.buffer = mqtt.AppendDisconnect(s.out.buffer, s.connect.Version, e.code, e.text, "", s.connect.MaximumPacketSize)
+	}
+	s.out.close()
+	_ = s.client.SetWriteDeadline(time.Now().Add(lingerTime))
+}
+
+// isFlushed reports whether everything that the application sent has been passed on. The caller holds s.mu.
+func (s *session) isFlushed() bool {
+	return len(s.outbound.lanes) == 0 && s.subs.served == s.subs.queued
+}
+
+// placeWill routes the will like a message. Without a route it goes to one leg, where other applications hear it.
+func (s *session) placeWill() {
+	if !s.connect.HasWill {
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, s.srv.timers.ask)
+	defer cancel()
+	places, done, err := s.srv.opts.Router.Route(ctx, string(s.connect.Will.Topic), false, s.listener.Clusters)
+	if done != nil {
+		done()
+	}
+	topology := s.srv.opts.Tables.Topology()
+	if all := topology.LegsOf(s.listener.Clusters); err != nil && len(all) > 0 {
+		first := max(0, slices.IndexFunc(all, func(p fsm.Leg) bool { return !isWrittenOff(topology, p) }))
+		places = all[first : first+1]
+	}
+	s.willPlaces = places
+}
+
+func (l *leg) carriesWill() bool { return slices.Contains(l.session.willPlaces, l.place) }
+
+// publishOrphanedWill sends the will on any link if no broker holds it. The caller holds s.mu.
+func (s *session) publishOrphanedWill() {
+	will := s.connect.Will
+	if !s.connect.HasWill || min(will.DelayInterval, s.findFinalExpiry()) > 0 ||
+		slices.ContainsFunc(s.legs, func(l *leg) bool { return l.link != nil && l.carriesWill() }) {
+		return
+	}
+	if i := slices.IndexFunc(s.legs, func(l *leg) bool { return l.link != nil }); i >= 0 {
+		properties, _ := packet.DecodeProperties(will.Properties, mqtt.CONNECT) // checked with the CONNECT
+		s.legs[i].link.sendUnwatched(packet.Publish{
+			Topic: will.Topic, Payload: will.Payload, QoS: min(will.QoS, 1), Retain: will.Retain,
+			Properties: properties.Pack(byte(mqtt.PUBLISH)),
+		})
+	}
+}

@@ -1,0 +1,167 @@
+package application
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+)
+
+// leg is an application's session at one broker: a cluster whose nodes share messages, or a single node. It outlives
+// its connections, which are links. The session's lock guards it.
+type leg struct {
+	session *session
+	place   fsm.Leg
+	name    string // for people
+	slot    uint16 // its range of packet identifiers
+	stop    context.CancelFunc
+
+	link    *link     // nil while it is not connected
+	since   time.Time // of the last connect or loss
+	tried   bool      // the first attempt has ended
+	failure string    // why there is no link
+	refusal *refusal  // the broker's answer to the last attempt, if it was about the application
+	warning string
+
+	subscribed      bool // the broker's session has all filters, as far as is known
+	owesClean       bool // the broker may still have a session from before the clean start
+	owesUnsubscribe map[string]bool
+
+	inbox      queue[delivery]
+	inboxBytes int
+	unacked    int // deliveries that the application has not acknowledged
+}
+
+// isWrittenOff reports whether the fleet knows a place to be down, and sends its devices elsewhere.
+func isWrittenOff(t *fsm.Topology, p fsm.Leg) bool {
+	c := t.ClusterByID(p.Cluster)
+	if c == nil {
+		return true
+	}
+	n, _ := c.Node(p.Node)
+	return c.OnStandby || n.State == fsm.NodeDown
+}
+
+// followTables keeps the legs in line with the topology, and ends a session that is blocked.
+func (s *session) followTables() {
+	var seen *fsm.Topology
+	for s.ctx.Err() == nil {
+		ctx, cancel := context.WithTimeout(s.ctx, s.srv.timers.check)
+		if topology, err := s.srv.opts.Tables.WaitTopology(ctx, seen); err == nil {
+			seen = topology
+			s.updateLegs(topology)
+		}
+		cancel()
+		if s.isBlocked() {
+			s.end(endBlocked)
+		}
+	}
+}
+
+func (s *session) updateLegs(t *fsm.Topology) {
+	places := t.LegsOf(s.listener.Clusters)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var layout fsm.Application
+	for _, l := range s.legs {
+		layout.Legs = append(layout.Legs, fsm.ApplicationLeg{Leg: l.place, Slot: l.slot})
+	}
+	layout.FollowLegs(places, maxLegs) // the status names the places that get no slot
+	s.legs = slices.DeleteFunc(s.legs, func(l *leg) bool {
+		if !slices.Contains(places, l.place) {
+			if l.stop != nil {
+				l.stop()
+			}
+			return true
+		}
+		if l.link != nil && l.link.isOutdated(t) {
+			l.link.stop(errors.New("the node has left or has a new address"))
+		}
+		return false
+	})
+	for _, planned := range layout.Legs {
+		if s.findLeg(planned.Leg) == nil {
+			s.addLeg(planned.Leg, planned.Slot).owesClean = s.connect.CleanStart && !s.accepted
+		}
+	}
+	for _, l := range s.legs {
+		if l.stop == nil {
+			ctx, stop := context.WithCancel(s.legsCtx)
+			l.name, l.stop = "broker "+t.LegName(l.place), stop
+			s.running.Go(func() { l.keepConnected(ctx) })
+		}
+	}
+	s.noteChange()
+}
+
+// findLeg returns nil if there is none. The caller holds s.mu.
+func (s *session) findLeg(place fsm.Leg) *leg {
+	if i := slices.IndexFunc(s.legs, func(l *leg) bool { return l.place == place }); i >= 0 {
+		return s.legs[i]
+	}
+	return nil
+}
+
+// addLeg adds a leg that updateLegs will start. The caller holds s.mu.
+func (s *session) addLeg(p fsm.Leg, slot uint16) *leg {
+	l := &leg{
+		session: s, place: p, slot: slot, since: time.Now(), failure: "no answer yet", owesUnsubscribe: map[string]bool{},
+	}
+	s.legs = append(s.legs, l)
+	return l
+}
+
+// keepConnected connects the leg again and again until ctx ends.
+func (l *leg) keepConnected(ctx context.Context) {
+	s, d := l.session, &dialer{leg: l}
+	retry, wasAccepted := s.srv.timers.retry, false
+	for delay := retry; ; delay = min(2*delay, 20*retry) {
+		k, err := d.connect(ctx)
+		if err == nil {
+			s.raiseClaim(ClaimPending)
+			began := time.Now()
+			if err, wasAccepted = k.serve(ctx), true; time.Since(began) > s.srv.timers.ping {
+				delay = retry
+			}
+		}
+		if ctx.Err() != nil {
+			if k != nil {
+				d.deleteEndedSession(k)
+			}
+			return
+		}
+		if l.noteFailure(err, wasAccepted) {
+			delay = 100 * retry // brokers ban clients that keep failing to log in
+		}
+		// A newer instance may have caused the loss. Connecting again would take the broker's session from it.
+		for superseded := true; superseded; superseded = k != nil && s.compareClaims(ctx) {
+			if !pause(ctx, delay/2+rand.N(delay/2)) {
+				return
+			}
+		}
+		if s.findEnding() == endTakenOver {
+			return
+		}
+	}
+}
+
+// noteFailure records why the leg has no link, and reports whether the broker refused the application.
+func (l *leg) noteFailure(err error, wasAccepted bool) (refused bool) {
+	s := l.session
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.accepted && s.ctx.Err() == nil && l.failure != err.Error() && s.srv.logRate.Allow() {
+		s.log.Warn("application misses a broker", "broker", l.name, "error", err)
+	}
+	l.tried, l.failure = true, err.Error()
+	if l.refusal, refused = errors.AsType[*refusal](err); refused && wasAccepted {
+		// Only the application can bring a new token.
+		s.end(&ending{"credentials", mqtt.CodeNotAuthorized, l.name + ": " + l.failure})
+	}
+	s.changed.Broadcast()
+	return refused
+}

@@ -1,0 +1,258 @@
+package application
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/application/packet"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+)
+
+// maxSends bounds how often a broker gets one message. Some brokers close the connection to refuse a message.
+const maxSends = 3
+
+// publishes are the messages on their way from the application. The session's lock guards them.
+type publishes struct {
+	lanes      map[fsm.DeviceKey]*lane
+	unanswered queue[*message] // with QoS 1 and 2, in the order of their arrival
+	unreleased map[uint16]bool // QoS 2: no PUBREL has come yet
+	open       int
+	bytes      int
+	count      uint64
+	metric     prometheus.Counter
+}
+
+// lane has the messages for one device, in order. It has a goroutine while there are any, so a device whose place is
+// uncertain holds up no other.
+type lane struct{ messages []*message }
+
+// message is a PUBLISH of the application.
+type message struct {
+	packet.Publish
+	cost     int
+	deadline time.Time
+	after    uint64 // requests that came before it
+	takenBy  []*leg // that need not get it again
+	heard    bool   // a broker may have had a subscriber
+	attempts int    // that reached a broker
+	failure  outcome
+	finished bool
+}
+
+// outcome is an answer to a message or filter. The zero value is success.
+type outcome struct {
+	code   byte
+	reason string // label of a metric; empty for success
+	text   string
+}
+
+// makeUnavailable returns the only failure after which a message is tried again.
+func makeUnavailable(text string) outcome {
+	return outcome{mqtt.CodeUnspecifiedError, reasonUnavailable, text}
+}
+
+// queuePublish puts a message into its lane. The caller holds s.mu.
+func (s *session) queuePublish(h packet.Header, body []byte) error {
+	p, err := packet.ParsePublish(h, body, s.connect.Version)
+	if err != nil {
+		return err
+	}
+	if err := p.Validate(); err != nil {
+		return err
+	}
+	if p.QoS == 2 && s.connect.Version == mqtt.V5 {
+		return &packet.Error{Code: packet.CodeQoSUnsupported, Text: "the maximum QoS is 1"}
+	}
+	out := &s.outbound
+	m := &message{Publish: p, cost: len(body), deadline: time.Now().Add(s.srv.timers.hold), after: s.subs.queued}
+	if out.open++; p.QoS > 0 {
+		out.unanswered.push(m)
+	}
+	if p.QoS == 2 {
+		if out.unreleased[p.ID] {
+			m.Publish, m.finished = packet.Publish{ID: p.ID, QoS: p.QoS}, true
+			s.answerPublishes()
+			return nil
+		}
+		out.unreleased[p.ID] = true
+	}
+	out.bytes += m.cost
+	key := s.srv.opts.Router.DeviceKey(string(p.Topic))
+	if out.lanes[key] == nil {
+		out.lanes[key] = &lane{}
+		s.running.Go(func() { s.serveLane(key) })
+	}
+	out.lanes[key].messages = append(out.lanes[key].messages, m)
+	return nil
+}
+
+// serveLane routes and sends the first messages together, waits for the brokers, and repeats until none is left.
+// One batch ends before the next is routed, which keeps the order through retries and changes of place.
+func (s *session) serveLane(key fsm.DeviceKey) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for q := s.outbound.lanes[key]; len(q.messages) > 0; {
+		messages := q.messages[:q.countSameRoute(key)]
+		// An answer may come at once, so a subscription that was sent before the message must be in place.
+		after := messages[len(messages)-1].after
+		s.waitUntil(s.legsCtx, s.srv.timers.hold, func() bool { return s.subs.served >= after })
+		s.mu.Unlock()
+		s.sendMessages(key, messages)
+		s.mu.Lock()
+		again := s.concludeAttempt(q, len(messages))
+		s.answerPublishes()
+		if again {
+			s.mu.Unlock()
+			pause(s.legsCtx, 4*s.srv.timers.retry)
+			s.mu.Lock()
+		}
+	}
+	delete(s.outbound.lanes, key)
+}
+
+// countSameRoute returns how many of the first messages are sure to have one route.
+func (q *lane) countSameRoute(key fsm.DeviceKey) int {
+	n := slices.IndexFunc(q.messages, func(m *message) bool { return !bytes.Equal(m.Topic, q.messages[0].Topic) })
+	if n < 0 || key == "" {
+		return len(q.messages)
+	}
+	return n
+}
+
+// concludeAttempt finishes those of the first n messages that get no other attempt, and reports whether any does.
+// If the place is unavailable, the overdue messages behind them are refused too. The caller holds s.mu.
+func (s *session) concludeAttempt(q *lane, n int) (again bool) {
+	now, last := time.Now(), q.messages[n-1].failure
+	isOverdue := func(m *message) bool { return now.After(m.deadline) || s.legsCtx.Err() != nil }
+	for i, m := range q.messages {
+		switch {
+		case i < n && m.failure.reason == reasonUnavailable && !isOverdue(m) && m.attempts < maxSends:
+			again = true
+		case i < n:
+			s.finishMessage(m)
+		case last.reason == reasonUnavailable && isOverdue(m):
+			m.failure = last
+			s.finishMessage(m)
+		}
+	}
+	q.messages = slices.DeleteFunc(q.messages, func(m *message) bool { return m.finished })
+	return again
+}
+
+// sendMessages makes one attempt, and leaves its result in the failure of each message.
+func (s *session) sendMessages(key fsm.DeviceKey, messages []*message) {
+	ctx, cancel := context.WithTimeout(s.legsCtx, max(time.Until(messages[0].deadline), s.srv.timers.hold/10))
+	defer cancel()
+	retain := slices.ContainsFunc(messages, func(m *message) bool { return m.Retain })
+	places, done, err := s.srv.opts.Router.Route(ctx, string(messages[0].Topic), retain, s.listener.Clusters)
+	if done != nil {
+		defer done()
+	}
+	s.mu.Lock()
+	var legs []*leg
+	failure := explainRouteError(err)
+	if err == nil {
+		legs, failure = s.selectLegs(places)
+	}
+	b := &batch{session: s, done: make(chan struct{})}
+	for _, m := range messages {
+		m.failure = failure
+		if key != "" && m.Retain && len(m.Payload) == 0 && m.attempts == 0 && len(legs) > 0 && legs[0].link != nil {
+			s.deleteRetainedElsewhere(m, legs)
+		}
+		b.addMessage(m, legs)
+	}
+	b.start()
+	s.mu.Unlock()
+	b.await()
+}
+
+func explainRouteError(err error) outcome {
+	switch {
+	case err == nil:
+		return outcome{}
+	case errors.Is(err, fsm.ErrUnknownDevice):
+		return outcome{mqtt.CodeTopicNameInvalid, reasonUnknownDevice, err.Error()}
+	case errors.Is(err, fsm.ErrUnlistedCluster):
+		return outcome{mqtt.CodeNotAuthorized, reasonUnlisted, err.Error()}
+	case errors.Is(err, fsm.ErrOtherTopic):
+		return outcome{mqtt.CodeTopicNameInvalid, reasonOtherTopic, err.Error()}
+	}
+	return makeUnavailable(err.Error())
+}
+
+// selectLegs returns the legs that must acknowledge a message. A broadcast does not wait for a broker whose devices
+// have gone elsewhere. The caller holds s.mu.
+func (s *session) selectLegs(places []fsm.Leg) (legs []*leg, _ outcome) {
+	t := s.srv.opts.Tables.Topology()
+	failure := makeUnavailable("no broker is connected")
+	for _, p := range places {
+		switch l := s.findLeg(p); {
+		case l == nil:
+			return nil, makeUnavailable("broker " + t.LegName(p) + " is not connected")
+		case l.link == nil && isWrittenOff(t, l.place):
+			failure = makeUnavailable(l.name + ": " + l.failure)
+		default:
+			legs = append(legs, l)
+		}
+	}
+	if len(legs) == 0 {
+		return nil, failure
+	}
+	return legs, outcome{}
+}
+
+// deleteRetainedElsewhere removes the values that a device left at its former places. The caller holds s.mu.
+func (s *session) deleteRetainedElsewhere(m *message, except []*leg) {
+	for _, l := range s.legs {
+		if l.link != nil && !slices.Contains(except, l) && !l.link.out.isFull() {
+			l.link.sendUnwatched(packet.Publish{Topic: m.Topic, Retain: true})
+		}
+	}
+}
+
+// finishMessage counts a message and frees its memory. The caller holds s.mu.
+func (s *session) finishMessage(m *message) {
+	out := &s.outbound
+	if m.failure.reason == "" {
+		out.count++
+		out.metric.Inc()
+	} else {
+		m.failure.text = fmt.Sprintf("publish to %.128q: %s", m.Topic, m.failure.text)
+		s.noteRefusal(m.failure.reason, m.failure.text)
+	}
+	m.Publish, m.finished = packet.Publish{ID: m.ID, QoS: m.QoS}, true
+	if out.bytes -= m.cost; m.QoS == 0 {
+		out.open--
+	}
+}
+
+// answerPublishes acknowledges finished messages in the order of their arrival (§4.6). The caller holds s.mu.
+func (s *session) answerPublishes() {
+	s.changed.Broadcast()
+	for q := &s.outbound.unanswered; q.len() > 0 && (*q.first()).finished; {
+		m := *q.first()
+		ack := packet.Ack{Type: mqtt.PUBACK, ID: m.ID}
+		switch {
+		case m.failure.reason != "" && s.connect.Version != mqtt.V5:
+			s.end(&ending{"refusal", 0, m.failure.text}) // MQTT 3.1.1 has no other way to refuse
+			return
+		case m.failure.reason != "":
+			ack.Codes, ack.Reason = []byte{m.failure.code}, m.failure.text
+		case m.QoS == 2:
+			ack.Type = mqtt.PUBREC
+		case !m.heard:
+			ack.Codes = []byte{packet.CodeNoSubscribers}
+		}
+		q.pop()
+		s.outbound.open--
+		s.sendAck(ack)
+	}
+}

@@ -1,0 +1,99 @@
+package application
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+// Status describes an application that is connected to this gateway.
+type Status struct {
+	Key              fsm.ApplicationID
+	Remote, Protocol string
+	Since            time.Time
+	Persistent       bool
+	Filters          []string
+	// Messages to the application, its messages that brokers took, and refused messages and filters.
+	Received, Published, Refused uint64
+	LastRefusal                  string
+	Legs                         []LegStatus
+}
+
+// LegStatus describes an application's connection to one broker.
+type LegStatus struct {
+	Leg        fsm.Leg
+	Cluster    fsm.ClusterName
+	Node       fsm.NodeName // empty if one connection serves the whole cluster
+	Connected  bool
+	Subscribed bool      // the broker has all filters
+	Since      time.Time // of the last connect or loss
+	Problem    string    // why the application misses messages of this broker now
+	Warning    string    // why it may have missed some before
+}
+
+// Statuses describes the connected applications, oldest first.
+func (srv *Server) Statuses() (list []Status) {
+	for _, s := range srv.listSessions() {
+		s.mu.Lock()
+		if s.accepted && s.ctx.Err() == nil {
+			list = append(list, s.describe())
+		}
+		s.mu.Unlock()
+	}
+	slices.SortFunc(list, func(a, b Status) int { return a.Since.Compare(b.Since) })
+	return list
+}
+
+func (s *session) describe() Status {
+	status := Status{
+		Key: s.key, Remote: s.client.Remote.String(), Protocol: s.connect.Version.String(), Since: s.since,
+		Persistent: s.expiry > 0, Filters: slices.Sorted(maps.Keys(s.subs.filters)),
+		Received: s.inbound.count, Published: s.outbound.count, Refused: s.refused, LastRefusal: s.lastRefusal,
+	}
+	t := s.srv.opts.Tables.Topology()
+	for _, p := range t.LegsOf(s.listener.Clusters) {
+		described := LegStatus{Since: time.Now(), Problem: "no answer yet"}
+		if l := s.findLeg(p); l != nil {
+			described = l.describe()
+		} else if len(s.legs) == maxLegs {
+			described = LegStatus{Since: s.since, Problem: fmt.Sprintf("an application reaches at most %d brokers", maxLegs)}
+		}
+		c := t.ClusterByID(p.Cluster)
+		n, _ := c.Node(p.Node)
+		described.Leg, described.Cluster, described.Node = p, c.Name, n.Name
+		status.Legs = append(status.Legs, described)
+	}
+	return status
+}
+
+func (l *leg) describe() LegStatus {
+	status := LegStatus{Connected: l.link != nil, Subscribed: l.subscribed, Since: l.since, Warning: l.warning}
+	switch k := l.link; {
+	case k == nil:
+		status.Problem, status.Subscribed = l.failure, l.subscribed && l.session.expiry > 0
+	case len(k.denied) > 0:
+		text := slices.Min(slices.Collect(maps.Keys(k.denied)))
+		status.Problem = fmt.Sprintf("the broker refused the filter %.128q with reason code 0x%02X", text, k.denied[text])
+	case l.session.subs.anyShared && !k.shares:
+		status.Problem = silentShare
+	case !l.subscribed && !l.session.subs.changing:
+		status.Problem = "the broker has not confirmed the subscriptions"
+	case k.paused:
+		status.Warning = cmp.Or(l.warning, "the application is behind; messages wait at the broker")
+	}
+	return status
+}
+
+// noteRefusal makes a refusal visible, since QoS 0 and MQTT 3.1.1 cannot carry it. The caller holds s.mu.
+func (s *session) noteRefusal(reason, text string) {
+	s.refused++
+	s.srv.metrics.refusals.WithLabelValues(s.listener.Name, reason).Inc()
+	if text != s.lastRefusal && s.srv.logRate.Allow() {
+		s.log.Warn("message or filter refused", "reason", reason, "detail", text)
+	}
+	s.lastRefusal = text
+}
