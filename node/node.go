@@ -178,6 +178,7 @@ func New(c Config, o Options) (*Node, error) {
 		Config: c.API, Tables: n.tables, Proposer: n.peer, Gateways: gateways{n.tables, n.peer.Status, n.ready, n.fleet.NodeFailures, o.Release, n.gateway.Sessions}, Router: router{n.gateway, n.tables},
 		Commander: commander{n.commander, n.tables, n.gateway, n.fleet}, Sessions: n.fleet, Drainer: n.fleet, Freshness: n.peer, NodeFailures: n.fleet, Alarms: n.fleet, Certificates: n.fleet, Connections: n.fleet, Events: n.fleet, Series: n.fleet, Snapshots: snapshots{n.peer}, Remover: n.peer, CheckIdentity: checkIdentity, Ready: n.ready,
 		Logger: part("api"), Audit: o.Logger.With("part", "audit"), Registerer: o.Registerer, Gatherer: o.Gatherer, Listen: o.Listen,
+		Adopter:        n.newAdopter(),
 		ClusterChecker: checker{upstream.NewChecker(guard)}, StoredSessions: storedSessions{commander: n.commander, tables: n.tables, fleet: n.fleet}, Rules: rules{n.tables}, Moves: n.moves,
 		DataDir: c.DataDir, FleetHealth: n.fleet, RuleEffects: rules{n.tables},
 	})
