@@ -80,6 +80,7 @@ type deleteClusterInput struct {
 	ClusterPath
 	MatchParams
 	WriteParams
+	Force bool `query:"force" doc:"Also if sessions wait there to be carried. Their messages are lost"`
 }
 
 func (a *API) deleteCluster(ctx context.Context, in *deleteClusterInput) (*answer[client.WriteResult], error) {
@@ -89,7 +90,7 @@ func (a *API) deleteCluster(ctx context.Context, in *deleteClusterInput) (*answe
 	}
 	name := fsm.ClusterName(in.Cluster)
 	before := clusterVersion(a.tables.Topology(), name)
-	return a.write(ctx, &fsm.RemoveCluster{Name: name, IfVersion: want}, in.WriteParams, before, want != nil)
+	return a.write(ctx, &fsm.RemoveCluster{Name: name, IfVersion: want, Force: in.Force}, in.WriteParams, before, want != nil)
 }
 
 // cluster finds a cluster that a path names.
@@ -172,6 +173,7 @@ func specFrom(in *client.ClusterSpec) fsm.ClusterSpec {
 	s.Sharing = in.Sharing
 	s.NotSticky = in.Sticky != nil && !*in.Sticky
 	s.MaxDevices, s.NewDevicesPerSecond = in.MaxDevices, in.NewDevicesPerSecond
+	s.CarrySessions = in.CarrySessions
 	s.NoReturns, s.ReturnsPerSecond = in.ReturnHome != nil && !*in.ReturnHome, in.ReturnsPerSecond
 	s.Standby, s.StandbyAfter, s.StandbyReturn = fsm.ClusterName(in.Standby), in.StandbyAfterSeconds, in.StandbyReturnSeconds
 	return s
@@ -192,8 +194,8 @@ func specJSON(s *fsm.ClusterSpec) client.ClusterSpec {
 		},
 		ProxyProtocol: s.ProxyProtocol, ConnectsPerSecond: s.ConnectsPerSecond, NodeConnectsPerSecond: s.NodeConnectsPerSecond,
 		Sticky: &sticky, Sharing: s.Sharing, MaxDevices: s.MaxDevices, NewDevicesPerSecond: s.NewDevicesPerSecond,
-		ReturnsPerSecond: s.ReturnsPerSecond,
-		Standby:          string(s.Standby), StandbyAfterSeconds: s.StandbyAfter, StandbyReturnSeconds: s.StandbyReturn,
+		ReturnsPerSecond: s.ReturnsPerSecond, CarrySessions: s.CarrySessions,
+		Standby: string(s.Standby), StandbyAfterSeconds: s.StandbyAfter, StandbyReturnSeconds: s.StandbyReturn,
 	}
 	// Always present: released clients of revision 2 do not name their revision, and show it by sending this field back.
 	out.ReturnHome = new(!s.NoReturns)

@@ -242,3 +242,14 @@ func (s *StoredSession) Outcome() (CarryOutcome, RetainedOutcome) {
 	}
 	return last.Outcome, last.Retained
 }
+
+// ReachesRetained reports whether the channel of a cluster reaches the retained messages of all its nodes.
+// c may be nil.
+func (c *Cluster) ReachesRetained() bool {
+	if c == nil {
+		return false
+	}
+	ch := &c.Spec.Channel
+	return ch.Kind != ChannelNone &&
+		(ch.Kind != ChannelMQTT || ch.URL == "" || len(c.Nodes) == 1 || c.Spec.NodesShare())
+}

@@ -25,6 +25,8 @@ type Move struct {
 	Progress MoveProgress `json:"progress"`
 	Version  uint64       `json:"version" doc:"For If-Match; progress does not change it"`
 
+	Sessions *MoveSessions `json:"sessions,omitempty" doc:"Absent if no device of the move has a session that is carried"`
+
 	Reverting bool `json:"reverting,omitempty" doc:"A revert has begun; it may be paused, stopped or over"`
 }
 

@@ -37,6 +37,8 @@ type ClusterSpec struct {
 	Standby              string `json:"standby,omitempty" since:"2" doc:"Name of the cluster that takes the devices while no node of this one answers"`
 	StandbyAfterSeconds  uint32 `json:"standby_after_seconds,omitempty" since:"2" doc:"How long no node may have answered before the standby is used, 10 to 86400; 0 or left out: 300"`
 	StandbyReturnSeconds uint32 `json:"standby_return_seconds,omitempty" since:"2" doc:"How long the cluster must have answered again before its devices return, 10 to 86400; 0 or left out: 300"`
+
+	CarrySessions bool `json:"carry_sessions,omitempty" since:"2" doc:"Subscriptions, queued and retained messages follow a device when it leaves this cluster or its node"`
 }
 
 // UpstreamTLS says how the nodes of a cluster are met over TLS.

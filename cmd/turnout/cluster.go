@@ -309,8 +309,13 @@ func (a *app) clusterRemove() *cobra.Command {
 		ValidArgsFunction: a.completeCluster(0),
 	}
 	w := addWriteFlags(c)
+	force := c.Flags().Bool("force", false, "also if sessions wait there to be carried; their messages are lost")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
-		res, err := cl.DeleteCluster(ctx, args[0], w.options())
+		remove := cl.DeleteCluster
+		if *force {
+			remove = cl.ForceDeleteCluster
+		}
+		res, err := remove(ctx, args[0], w.options())
 		if err != nil {
 			return withMove(ctx, cl, args[0], err)
 		}

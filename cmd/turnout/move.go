@@ -112,7 +112,8 @@ func (a *app) moveShow() *cobra.Command {
 		if a.output == outputJSON {
 			return a.printJSON(m)
 		}
-		if err := a.printFields(moveFields(&m)); err != nil || m.Progress.Missing == 0 || *missing == 0 {
+		fields := append(moveFields(&m), listSessionFields(m.Sessions)...)
+		if err := a.printFields(fields); err != nil || m.Progress.Missing == 0 || *missing == 0 {
 			return err
 		}
 		lost, err := cl.MissingDevices(ctx, id, *missing)
@@ -266,6 +267,10 @@ func (a *app) followMove(ctx context.Context, cl *client.Client, verb string, id
 	if err == nil {
 		if m := last.Progress.Missing; m > 0 && (last.State == "done" || last.Reverting) {
 			fmt.Fprintf(a.stderr, "turnout: %s: %d devices have not arrived; \"turnout move show %d\" lists them\n", verb, m, id)
+		}
+		if s := last.Sessions; s != nil {
+			fmt.Fprintf(a.stderr, "turnout: %s: sessions: %s; \"turnout move show %d\" has the reasons\n",
+				verb, summarizeSessions(s), id)
 		}
 		p := &last.Progress
 		for _, text := range []string{

@@ -146,7 +146,9 @@ func reportProgress(m *fsm.Move) client.MoveProgress {
 func (m *Moves) ListMoves() []client.Move {
 	out := []client.Move{}
 	for _, move := range slices.Backward(m.tables.Moves()) {
-		out = append(out, moveJSON(move))
+		item := moveJSON(move)
+		item.Sessions = reportSessions(m.tables.CountCarried(move.ID))
+		out = append(out, item)
 	}
 	return out
 }

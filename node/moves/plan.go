@@ -25,6 +25,7 @@ type plan struct {
 	uncertain int
 	keys      []fsm.DeviceKey // those of the list that move
 	targets   map[proxy.Place]bool
+	losses    *losses
 
 	asked, connected int
 	missing          []fsm.GatewayID
@@ -67,6 +68,7 @@ func (m *Moves) newPlan(ctx context.Context, spec fsm.MoveSpec, keys []string, a
 		return nil, planError(err)
 	}
 	p := &plan{spec: spec, evenRing: evenRing, leftOut: map[verdict]int{}, targets: map[proxy.Place]bool{}}
+	p.losses = newLosses(m.tables)
 	var sample []fsm.Device
 	add := func(d *fsm.Device) {
 		switch v := s.judge(d); {
@@ -78,7 +80,7 @@ func (m *Moves) newPlan(ctx context.Context, spec fsm.MoveSpec, keys []string, a
 				sample = sample[:0]
 			}
 		default:
-			p.addDevice(d.Key, s.findDestination(d))
+			p.addDevice(d, s.findDestination(d))
 		}
 	}
 	if spec.Listed {
@@ -141,10 +143,11 @@ func (m *Moves) eachListed(ctx context.Context, keys []string, p *plan, visit fu
 	return nil
 }
 
-func (p *plan) addDevice(key fsm.DeviceKey, to proxy.Place) {
+func (p *plan) addDevice(d *fsm.Device, to proxy.Place) {
+	p.losses.addDevice(d, fsm.Place{Cluster: to.Cluster, Node: to.Node})
 	p.targets[to] = true
 	if p.devices++; p.spec.Listed {
-		p.keys = append(p.keys, key)
+		p.keys = append(p.keys, d.Key)
 	}
 }
 
@@ -161,7 +164,7 @@ func (m *Moves) addBySessions(ctx context.Context, p *plan, s *selector, devices
 			p.leftOut[ruled]++
 			continue
 		}
-		p.addDevice(d.Key, to)
+		p.addDevice(d, to)
 		if p.asked++; len(states[i].Places) > 0 {
 			p.connected++
 		}
@@ -257,6 +260,7 @@ func (m *Moves) PlanMove(ctx context.Context, in client.MoveSpec) (client.MovePl
 	}
 	out.Seconds = uint32((took + time.Second - 1) / time.Second)
 	out.Warnings = append(out.Warnings, p.warnings(topo, to)...)
+	out.Warnings = append(out.Warnings, p.losses.listWarnings(topo, to)...)
 	return out, nil
 }
 

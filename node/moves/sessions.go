@@ -1,0 +1,112 @@
+package moves
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+// reportSessions returns nil for a move that carries no sessions.
+func reportSessions(counts []fsm.CarryCount) *client.MoveSessions {
+	if len(counts) == 0 {
+		return nil
+	}
+	out := &client.MoveSessions{}
+	add := func(about, reason, detail string, devices int) {
+		i := slices.IndexFunc(out.Reasons, func(r client.CarryReason) bool { return r.About == about && r.Reason == reason })
+		if i < 0 {
+			i = len(out.Reasons)
+			out.Reasons = append(out.Reasons, client.CarryReason{About: about, Reason: reason, Detail: detail})
+		}
+		out.Reasons[i].Devices += devices
+	}
+	for _, c := range counts {
+		switch {
+		case c.Session == fsm.CarryDone:
+			out.Carried += c.Devices
+		case c.Session.Waiting():
+			out.Waiting += c.Devices
+			add("waiting", c.Session.String(), c.Session.Explain(), c.Devices)
+		default:
+			out.NotCarried += c.Devices
+			add("not_carried", c.Session.String(), c.Session.Explain(), c.Devices)
+		}
+	}
+	for _, c := range counts {
+		if c.Retained != 0 {
+			add("retained", c.Retained.String(), c.Retained.Explain(), c.Devices)
+		}
+	}
+	return out
+}
+
+// losses gathers what the devices of a plan would leave behind.
+type losses struct {
+	tables   *fsm.Tables
+	separate map[[2]fsm.Place]bool // caches Topology.SharesSessions
+	leaving  map[fsm.ClusterID]int // devices whose session is not at their target
+	unknown  map[fsm.ClusterID]int // of these, the ones whose subscriptions were not noted
+}
+
+func newLosses(tables *fsm.Tables) *losses {
+	return &losses{tables, map[[2]fsm.Place]bool{}, map[fsm.ClusterID]int{}, map[fsm.ClusterID]int{}}
+}
+
+func (l *losses) addDevice(d *fsm.Device, to fsm.Place) {
+	topo, session := l.tables.Topology(), fsm.StoredSession{At: fsm.Place{Cluster: d.Cluster, Node: d.Binding}}
+	if topo.CarriesSessions() {
+		if stored := l.tables.StoredSession(d.Key, fsm.Tenant{}); stored.At.Cluster != 0 {
+			session = stored
+		}
+	}
+	from := topo.ClusterByID(session.At.Cluster)
+	if from == nil || session.At.Node == 0 && !from.Spec.NotSticky { // it has not connected there
+		return
+	}
+	pair := [2]fsm.Place{session.At, to}
+	if _, ok := l.separate[pair]; !ok {
+		l.separate[pair] = !topo.SharesSessions(session.At, to)
+	}
+	if l.separate[pair] {
+		if l.leaving[from.ID]++; !session.Complete {
+			l.unknown[from.ID]++
+		}
+	}
+}
+
+// listWarnings says what will be lost, and how to keep it.
+func (l *losses) listWarnings(topo *fsm.Topology, to *fsm.Cluster) (out []string) {
+	warn := func(format string, args ...any) {
+		if text := fmt.Sprintf(format, args...); !slices.Contains(out, text) {
+			out = append(out, text)
+		}
+	}
+	for _, from := range topo.Clusters {
+		if l.leaving[from.ID] == 0 {
+			continue
+		}
+		if !from.Spec.CarrySessions {
+			warn("%d of the devices lose the subscriptions, queued messages and retained messages that they have in "+
+				"cluster %s; \"turnout cluster set %[2]s --carry-sessions\" carries them", l.leaving[from.ID], from.Name)
+			continue
+		}
+		if n := l.unknown[from.ID]; n > 0 && from.Spec.Driver != fsm.DriverEMQX && from.Spec.Driver != fsm.DriverRabbitMQ {
+			warn("%d of the devices may lose subscriptions in cluster %s: no gateway has seen all of them", n, from.Name)
+		}
+		for _, c := range []*fsm.Cluster{from, to} {
+			if !c.ReachesRetained() {
+				warn("retained messages are lost: cluster %s has no channel that reaches each of its nodes", c.Name)
+			}
+		}
+		if from.Spec.Driver == fsm.DriverRabbitMQ {
+			warn("cluster %s cannot list retained messages: only topics that a device subscribes to by name are copied",
+				from.Name)
+		}
+		if !to.Spec.CarrySessions {
+			warn("a revert would lose sessions: cluster %s does not have --carry-sessions", to.Name)
+		}
+	}
+	return out
+}
