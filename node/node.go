@@ -14,6 +14,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/applications"
 	"github.com/turnout-mqtt/turnout/node/directory"
 	"github.com/turnout-mqtt/turnout/node/filewatch"
 	"github.com/turnout-mqtt/turnout/node/fleet"
@@ -65,6 +66,8 @@ type Node struct {
 	files     *filewatch.Watcher
 	look      time.Duration // between two looks at the files
 
+	applications applications.Overview
+
 	duties context.CancelFunc // ends the leader duties; nil before Open
 	wg     sync.WaitGroup     // of the duties
 	once   sync.Once
@@ -97,6 +100,7 @@ func New(c Config, o Options) (*Node, error) {
 	}
 	strays := locate.NewStrays(n.tables)
 	calls[locate.CallName] = strays.Answer
+	maps.Copy(calls, n.applications.Calls())
 	var err error
 	if n.identity, err = newIdentityAlarm(o.Registerer); err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
@@ -174,8 +178,10 @@ func New(c Config, o Options) (*Node, error) {
 		Tables: n.tables, Proposer: n.peer, Fleet: n.fleet, Barrier: n.peer.Barrier, Alarm: func(text string) { n.peer.SetAlarm(peer.AlarmMove, text) }, Logger: part("moves"),
 		Probe: n.gateway.ProbeNode,
 	})
+	n.connectOverview()
 	n.api, err = api.New(api.Options{
-		Config: c.API, Tables: n.tables, Proposer: n.peer, Gateways: gateways{n.tables, n.peer.Status, n.ready, n.fleet.NodeFailures, o.Release, n.gateway.Sessions}, Router: router{n.gateway, n.tables},
+		Applications: &n.applications,
+		Config:       c.API, Tables: n.tables, Proposer: n.peer, Gateways: gateways{n.tables, n.peer.Status, n.ready, n.fleet.NodeFailures, o.Release, n.gateway.Sessions}, Router: router{n.gateway, n.tables},
 		Commander: commander{n.commander, n.tables, n.gateway, n.fleet}, Sessions: n.fleet, Drainer: n.fleet, Freshness: n.peer, NodeFailures: n.fleet, Alarms: n.fleet, Certificates: n.fleet, Connections: n.fleet, Events: n.fleet, Series: n.fleet, Snapshots: snapshots{n.peer}, Remover: n.peer, CheckIdentity: checkIdentity, Ready: n.ready,
 		Logger: part("api"), Audit: o.Logger.With("part", "audit"), Registerer: o.Registerer, Gatherer: o.Gatherer, Listen: o.Listen,
 		Adopter:        n.newAdopter(),
@@ -205,7 +211,7 @@ func (n *Node) Open(ctx context.Context) error {
 	duties, cancel := context.WithCancel(context.Background())
 	n.duties = cancel
 	n.startDirectory(duties)
-	n.wg.Go(func() { n.runRouter(duties) })
+	n.startApplicationDuties(duties)
 	if err := n.gateway.Open(ctx); err != nil {
 		return err
 	}
