@@ -75,7 +75,7 @@ func run(ctx context.Context, out io.Writer, log *slog.Logger, once bool) (err e
 	fmt.Fprintf(out, "\nAdmin APIs:\n")
 	for _, g := range w.fleet.Gateways() {
 		if g.Running() {
-			fmt.Fprintf(out, "  %s  %s  (devices: %s)\n", g.Name, g.URL(), g.MQTT())
+			fmt.Fprintf(out, "  %s  %s  (devices: %s, applications: %s)\n", g.Name, g.URL(), g.MQTT(), g.Applications())
 		}
 	}
 	fmt.Fprintf(out, "\nThe console:  %s/console\n\nDevices connect, leave and fail now and then, until Ctrl-C.\n", w.via(0).URL())

@@ -48,6 +48,9 @@ func (w *world) move(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if err := w.exchangeMessages(ctx); err != nil {
+			return err
+		}
 		if err := w.table(); err != nil {
 			return err
 		}

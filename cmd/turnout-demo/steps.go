@@ -23,6 +23,7 @@ var steps = []step{
 	{"Each device gets a command through its home cluster", (*world).command},
 	{"The devices reconnect through another gateway and return to their node", (*world).reconnect},
 	{"A rule sends all pumps to east, although nobody assigned them", (*world).addRule},
+	{"A backend connects once, for both clusters", (*world).connectBackend},
 	{"A move takes the devices of west to east, and is reverted", (*world).move},
 	{"A broker node stops: its devices work on the other node", (*world).stopBroker},
 	{"The node is back: its devices go home", (*world).startBroker},

@@ -47,6 +47,7 @@ type world struct {
 	fleet      *fleet.Fleet
 	sites      []*site
 	units      []*unit
+	backend    *harness.Device
 }
 
 func newWorld(out io.Writer, log *slog.Logger) (w *world, err error) {
@@ -78,7 +79,7 @@ func newWorld(out io.Writer, log *slog.Logger) (w *world, err error) {
 		}
 		w.units = append(w.units, &unit{id: fmt.Sprintf("%s-meter-%02d", s.name, i/2+1), site: s, version: version})
 	}
-	w.fleet, err = fleet.New(fleet.Options{Gateways: 3, Dir: dir, Logger: log})
+	w.fleet, err = fleet.New(fleet.Options{Gateways: 3, Dir: dir, Logger: log, Applications: true})
 	return w, err
 }
 
@@ -100,6 +101,9 @@ func (w *world) close(ctx context.Context) error {
 		if u.conn != nil {
 			u.conn.Kill()
 		}
+	}
+	if w.backend != nil {
+		w.backend.Kill()
 	}
 	if w.fleet != nil {
 		errs = append(errs, w.fleet.Close(ctx))

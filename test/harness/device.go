@@ -40,6 +40,8 @@ type DeviceOptions struct {
 	Will          *Message
 	Subscribe     []string // topic filters to subscribe with QoS 1 before ConnectDevice returns
 
+	// OnMessage, if set, gets each message before it is acknowledged, instead of Received and Await.
+	OnMessage func(Message)
 	// Dial opens the connection, for TLS or a chosen source address; nil is plain TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 }
@@ -184,6 +186,10 @@ func (d *Device) Kill() {
 }
 
 func (d *Device) receive(m Message) {
+	if d.o.OnMessage != nil {
+		d.o.OnMessage(m)
+		return
+	}
 	m.Time = time.Now()
 	d.mu.Lock()
 	defer d.mu.Unlock()

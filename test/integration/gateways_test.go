@@ -43,6 +43,7 @@ func binary(t *testing.T) string {
 type gateway struct {
 	name, config string
 	mqtt, api    int
+	applications int // port
 	client       *client.Client
 	log          *syncBuffer
 	process      *harness.Process
@@ -159,6 +160,10 @@ func (b *broker) seen(t *testing.T, id string) int {
 func (w *world) startGateways(ports []int) {
 	w.t.Helper()
 	path := binary(w.t)
+	more, err := harness.FreePorts(3)
+	if err != nil {
+		w.t.Fatal(err)
+	}
 	var join []string
 	for i := range 3 {
 		join = append(join, loopback(ports[i*4+3]))
@@ -166,15 +171,18 @@ func (w *world) startGateways(ports []int) {
 	for i := range 3 {
 		p := ports[i*4:]
 		g := &gateway{name: fmt.Sprintf("gw-%d", i+1), mqtt: p[0], api: p[1], log: &syncBuffer{}, path: path}
+		g.applications = more[i]
 		g.config = filepath.Join(w.dir, g.name+".yaml")
 		text := fmt.Sprintf(`name: %s
 data_dir: %s
 listeners:
   - {name: mqtt, address: "%s"}
+  - {name: apps, address: "%s", role: application, clusters: ["*"], users: [guest]}
 api: {address: "%s"}
 peer: {address: "%s", gossip_address: "%s", join: [%s], expect: 3}
 upstream: {allow: ["127.0.0.0/8"]}
-`, g.name, filepath.Join(w.dir, g.name), loopback(p[0]), loopback(p[1]), loopback(p[2]), loopback(p[3]), strings.Join(quoted(join), ", "))
+`, g.name, filepath.Join(w.dir, g.name), loopback(p[0]), loopback(g.applications),
+			loopback(p[1]), loopback(p[2]), loopback(p[3]), strings.Join(quoted(join), ", "))
 		if err := os.WriteFile(g.config, []byte(text), 0o600); err != nil {
 			w.t.Fatal(err)
 		}

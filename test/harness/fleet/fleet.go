@@ -33,6 +33,8 @@ type Options struct {
 	Configure func(i int, c *node.Config)
 	// TLS is for the clients of gateways whose admin API has a certificate.
 	TLS *tls.Config
+	// Applications adds the application listener "apps", for all clusters and users.
+	Applications bool
 }
 
 // Fleet is a cluster of gateways in this process.
@@ -56,7 +58,7 @@ type Gateway struct {
 }
 
 // Ports of one gateway, in the order of their use.
-const portsEach = 4
+const portsEach = 5
 
 // New allocates a fleet whose gateways found one cluster together; Start opens it.
 func New(o Options) (*Fleet, error) {
@@ -78,6 +80,12 @@ func New(o Options) (*Fleet, error) {
 		c.Name = "gw-" + strconv.Itoa(i+1)
 		c.DataDir = filepath.Join(o.Dir, c.Name)
 		c.Listeners[0].Address = loopback(p[0])
+		if o.Applications {
+			apps := c.Listeners[0]
+			apps.Name, apps.Address, apps.Role = "apps", loopback(p[4]), "application"
+			apps.Clusters, apps.Users = []string{"*"}, []string{"*"}
+			c.Listeners = append(c.Listeners, apps)
+		}
 		c.API.Address = loopback(p[1])
 		c.Peer.Address = loopback(p[2])
 		c.Peer.GossipAddress = loopback(p[3])
@@ -259,6 +267,9 @@ func (g *Gateway) Running() bool {
 
 // MQTT returns host:port of the device listener.
 func (g *Gateway) MQTT() string { return g.config.Listeners[0].Address }
+
+// Applications returns host:port of the listener that Options.Applications adds.
+func (g *Gateway) Applications() string { return g.config.Listeners[1].Address }
 
 // API returns a client of the gateway's admin API.
 func (g *Gateway) API() *client.Client { return g.client }
