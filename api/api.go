@@ -117,6 +117,8 @@ type API struct {
 	certificate     *certificate            // nil without TLS
 	hostMustBeLocal bool
 	slots           chan struct{} // one for each request that may be served at once
+	commandSlots    chan struct{} // the same for single commands
+	commandBatches  chan struct{} // one for each batch of commands
 	eventStreams    chan struct{} // one for each stream of events
 	life            context.Context
 	endStreams      context.CancelFunc // ends life, and so the streams of events
@@ -174,6 +176,8 @@ func New(o Options) (*API, error) {
 		metrics: NewMetrics(o.Registerer), now: time.Now, mux: chi.NewMux(), listen: o.Listen,
 		hostMustBeLocal: o.Config.TokensFile == "" && !o.Config.Insecure,
 		slots:           make(chan struct{}, maxRequests),
+		commandSlots:    make(chan struct{}, maxCommands),
+		commandBatches:  make(chan struct{}, maxCommandBatches),
 		eventStreams:    make(chan struct{}, maxEventStreams),
 		dataDir:         o.DataDir,
 		lists:           make(chan struct{}, maxLists),

@@ -161,6 +161,7 @@ func specFrom(in *client.ClusterSpec) fsm.ClusterSpec {
 	}
 	if c := in.Channel; c != nil {
 		s.Channel.Kind, s.Channel.URL, s.Channel.Credential = c.Kind, c.URL, c.Credential
+		s.Channel.CA, s.Channel.ReplyTopic, s.Channel.ReplyCredential = c.CA, c.ReplyTopic, c.ReplyCredential
 		set(&s.Channel.Topic, c.Topic)
 		setTo(&s.Channel.QoS, c.QoS)
 		setTo(&s.Channel.ExpirySeconds, c.ExpirySeconds)
@@ -190,6 +191,7 @@ func specJSON(s *fsm.ClusterSpec) client.ClusterSpec {
 		},
 		Channel: &client.ChannelSpec{
 			Kind: s.Channel.Kind, URL: s.Channel.URL, Credential: s.Channel.Credential, Topic: s.Channel.Topic,
+			CA: s.Channel.CA, ReplyTopic: s.Channel.ReplyTopic, ReplyCredential: s.Channel.ReplyCredential,
 			QoS: &s.Channel.QoS, ExpirySeconds: &s.Channel.ExpirySeconds, MaxBytes: &s.Channel.MaxBytes,
 		},
 		ProxyProtocol: s.ProxyProtocol, ConnectsPerSecond: s.ConnectsPerSecond, NodeConnectsPerSecond: s.NodeConnectsPerSecond,

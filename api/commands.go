@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"net/http"
 	"net/netip"
+	"strings"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -19,6 +20,7 @@ func (a *API) registerCommands() {
 	send := op("send-command", http.MethodPost, "/v1/devices/{key}/commands", "Send a command to a device where it is connected and return the outcome")
 	send.MaxBodyBytes = maxCommandBody
 	register(a, RoleOperate, send, a.sendCommand)
+	a.registerCommandBatch()
 }
 
 type explainInput struct {
@@ -84,8 +86,17 @@ type commandInput struct {
 	Body client.Command
 }
 
-// commandTimeout bounds one command to a device.
-const commandTimeout = 20 * time.Second
+const (
+	// maxCommands bounds the single commands that are served at once. They wait for brokers and devices, so they have
+	// a limit of their own, and leave connections for all other requests.
+	maxCommands  = 1500
+	maxReplyWait = time.Minute
+)
+
+func isCommand(r *http.Request) bool {
+	path := r.URL.EscapedPath()
+	return r.Method == http.MethodPost && strings.HasPrefix(path, "/v1/devices/") && strings.HasSuffix(path, "/commands")
+}
 
 func (a *API) sendCommand(ctx context.Context, in *commandInput) (*answer[client.CommandResult], error) {
 	key, p := in.key()
@@ -101,8 +112,12 @@ func (a *API) sendCommand(ctx context.Context, in *commandInput) (*answer[client
 	if p != nil {
 		return nil, p
 	}
-	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+	if cmd.IDSource == IDOfCaller {
+		ctx = context.WithoutCancel(ctx) // a caller that gives up gets the reply with its next try
+	}
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	defer context.AfterFunc(a.life, cancel)()
 	res := a.commander.Send(ctx, to, cmd)
 	infoFrom(ctx).outcome = res.Outcome
 	return list(index, res), nil
@@ -134,18 +149,23 @@ func (a *API) target(key fsm.DeviceKey) (Target, *problem) {
 
 // commandFrom fills in missing fields from the settings of the channel.
 func commandFrom(in *client.Command, channel *fsm.ChannelSpec) (Command, *problem) {
+	return parseCommand(in, channel, "body")
+}
+
+// parseCommand is commandFrom for a command at any location of a request.
+func parseCommand(in *client.Command, channel *fsm.ChannelSpec, location string) (Command, *problem) {
 	cmd := Command{ID: in.ID, QoS: channel.QoS, Expiry: time.Duration(channel.ExpirySeconds) * time.Second}
 	if cmd.ID == "" {
-		cmd.ID = newID()
+		cmd.ID, cmd.IDSource = newID(), IDOfGateway
 	}
-	field := "body.payload"
+	field := location + ".payload"
 	switch {
 	case (in.Payload == nil) == (in.PayloadBase64 == nil):
-		return cmd, unprocessable("body", "needs exactly one of payload and payload_base64")
+		return cmd, unprocessable(location, "needs exactly one of payload and payload_base64")
 	case in.Payload != nil:
 		cmd.Payload = []byte(*in.Payload)
 	default:
-		field = "body.payload_base64"
+		field = location + ".payload_base64"
 		var err error
 		if cmd.Payload, err = base64.StdEncoding.Strict().DecodeString(*in.PayloadBase64); err != nil {
 			return cmd, unprocessable(field, "must be standard base64 with padding")
@@ -156,12 +176,17 @@ func commandFrom(in *client.Command, channel *fsm.ChannelSpec) (Command, *proble
 	}
 	if in.QoS != nil {
 		if *in.QoS > 1 {
-			return cmd, unprocessable("body.qos", "must be 0 or 1")
+			return cmd, unprocessable(location+".qos", "must be 0 or 1")
 		}
 		cmd.QoS = *in.QoS
 	}
 	if in.ExpirySeconds != nil {
 		cmd.Expiry = time.Duration(*in.ExpirySeconds) * time.Second
+	}
+	if in.WaitReply != "" {
+		if cmd.WaitReply, _ = time.ParseDuration(in.WaitReply); cmd.WaitReply <= 0 || cmd.WaitReply > maxReplyWait {
+			return cmd, unprocessable(location+".wait_reply", "must be a duration up to 60s, such as 500ms or 10s")
+		}
 	}
 	return cmd, nil
 }

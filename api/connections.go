@@ -17,7 +17,7 @@ import (
 
 const (
 	// maxConnections is how many connections may be open before those that wait for a request make room for new ones.
-	maxConnections = 1024
+	maxConnections = 2048
 	// probeConnections may come on top when all others are being served. They answer nothing but /healthz and /readyz.
 	probeConnections = 64
 )

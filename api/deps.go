@@ -35,7 +35,8 @@ type Router interface {
 
 // Commander hands a command to the channel of the cluster that a device is connected to, or else of its home.
 type Commander interface {
-	// Send returns within ctx. It has no error: if the channel cannot be reached, the outcome says so.
+	// Send has no error: if the channel cannot be reached, the outcome says so. ctx ends all waiting, except for the
+	// broker's answer to a message that has left.
 	Send(ctx context.Context, to Target, cmd Command) client.CommandResult
 }
 
@@ -65,7 +66,20 @@ type Command struct {
 	Payload []byte
 	QoS     uint8
 	Expiry  time.Duration // 0 for none
+
+	IDSource  IDSource
+	WaitReply time.Duration // 0: no reply is expected
 }
+
+// IDSource says who chose the ID of a command, and so whether the command may be a repeat.
+type IDSource uint8
+
+// The sources of IDs.
+const (
+	IDOfCaller  IDSource = iota
+	IDOfGateway          // new, but the caller may repeat the command with it
+	IDOfBatch            // new, and not remembered
+)
 
 // Sessions finds and closes sessions on all gateways. A gateway that cannot be asked or does not answer in time is listed as missing; the
 // answer then covers the others.

@@ -32,9 +32,13 @@ func (a *API) guard(next http.Handler) http.Handler {
 			return
 		}
 		if !isProbe(r.URL.Path) && r.URL.Path != eventsPath { // streams of events have places of their own
+			slots := a.slots
+			if isCommand(r) {
+				slots = a.commandSlots
+			}
 			select {
-			case a.slots <- struct{}{}:
-				defer func() { <-a.slots }()
+			case slots <- struct{}{}:
+				defer func() { <-slots }()
 			default:
 				writeProblem(w, r, newProblem(http.StatusServiceUnavailable, client.CodeOverloaded, "too many requests at once").with("Retry-After", "1"))
 				return

@@ -101,7 +101,7 @@ func TestProbesAmongSlowClients(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := newRig(t)
-			for range 1100 {
+			for range 2124 {
 				send(t, g, text)
 			}
 			for _, path := range []string{"/healthz", "/readyz"} {

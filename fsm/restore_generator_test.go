@@ -205,6 +205,10 @@ func (o operator) makePutCluster() Command {
 	}
 	s.Channel.Kind = orZero(o, ChannelEMQX, ChannelMQTT)
 	s.Channel.URL = map[string]string{ChannelEMQX: "http://emqx.example", ChannelMQTT: "mqtt://b:1883"}[s.Channel.Kind]
+	if c := &s.Channel; o.oneIn(8) {
+		c.Kind, c.URL, c.Credential, c.CA = ChannelHTTP, "https://service.example", "env:SECRET", "env:CA"
+		c.ReplyTopic, c.ReplyCredential = "from/{key}/{id}", "env:REPLIES"
+	}
 	if o.oneIn(3) {
 		s.Standby = o.clusterName()
 		s.StandbyAfter, s.StandbyReturn = orZero[uint32](o, minStandbySeconds), orZero[uint32](o, maxStandbySeconds)

@@ -43,6 +43,7 @@ const (
 	ChannelNone = ""
 	ChannelEMQX = "emqx" // the broker's own HTTP publish API
 	ChannelMQTT = "mqtt" // an MQTT connection that the gateway holds
+	ChannelHTTP = "http" // the operator's own service
 )
 
 // ClusterSpec is what an operator says about a broker cluster.
@@ -87,6 +88,9 @@ type ClusterSpec struct {
 
 // features returns the level that the spec belongs to.
 func (s *ClusterSpec) features() Features {
+	if s.Channel.features() == FeaturesFourth {
+		return FeaturesFourth
+	}
 	if s.driverFeatures() == FeaturesFourth {
 		return FeaturesFourth
 	}
@@ -134,15 +138,20 @@ type UpstreamTLS struct {
 
 // ChannelSpec says how commands reach the devices of a cluster.
 type ChannelSpec struct {
-	Kind string `cbor:"1,keyasint,omitempty"` // ChannelNone, ChannelEMQX or ChannelMQTT
+	Kind string `cbor:"1,keyasint,omitempty"` // one of the channels above
 	// URL of the channel. ChannelEMQX: empty means the management URLs. ChannelMQTT: "mqtt://host:port"; empty
 	// means the device's own node, which is right for brokers with and without clustering.
 	URL           string `cbor:"2,keyasint,omitempty"`
-	Credential    string `cbor:"3,keyasint,omitempty"` // as in ClusterSpec; for ChannelMQTT "user:password"
+	Credential    string `cbor:"3,keyasint,omitempty"` // as in ClusterSpec; for ChannelMQTT "user:password", for ChannelHTTP a secret
 	Topic         string `cbor:"4,keyasint,omitempty"` // template; "{key}" is the device key
 	QoS           uint8  `cbor:"5,keyasint"`           // 0 or 1
 	ExpirySeconds uint32 `cbor:"6,keyasint"`           // message expiry, 0 for none
 	MaxBytes      uint32 `cbor:"7,keyasint"`           // largest payload, 1–1 MiB
+
+	CA         string `cbor:"8,keyasint,omitempty"` // reference to the CAs of URL; empty: the system's
+	ReplyTopic string `cbor:"9,keyasint,omitempty"` // template with "{key}" and maybe "{id}"; empty: DefaultReplyTopic
+	// ReplyCredential is the MQTT "user:password" for subscribing. Empty means Credential for ChannelMQTT, else none.
+	ReplyCredential string `cbor:"10,keyasint,omitempty"`
 }
 
 // NodeState is what discovery last learned of a member. No state takes a node off the ring: states only let

@@ -102,6 +102,12 @@ func (c *ChannelSpec) validate(s *ClusterSpec) error {
 	if err := checkCredential(c.Credential); err != nil {
 		return invalid("channel.credential", "%v", err)
 	}
+	if err := checkCredential(c.CA); err != nil {
+		return invalid("channel.ca", "%v", err)
+	}
+	if err := c.validateReplies(); err != nil {
+		return err
+	}
 	if c.QoS > 1 {
 		return invalid("channel.qos", "must be 0 or 1")
 	}
@@ -128,6 +134,10 @@ func (c *ChannelSpec) validate(s *ClusterSpec) error {
 				return invalid("channel.url", "%v", err)
 			}
 		}
+	case ChannelHTTP:
+		if err := c.validateService(); err != nil {
+			return err
+		}
 	case ChannelMQTT:
 		if c.URL != "" {
 			if err := checkURL(c.URL, "mqtt", "mqtts"); err != nil {
@@ -135,7 +145,7 @@ func (c *ChannelSpec) validate(s *ClusterSpec) error {
 			}
 		}
 	default:
-		return invalid("channel.kind", "must be %q or %q, or left out", ChannelEMQX, ChannelMQTT)
+		return invalid("channel.kind", "must be %q, %q or %q, or left out", ChannelEMQX, ChannelMQTT, ChannelHTTP)
 	}
 	if c.Topic == "" {
 		return invalid("channel.topic", "must be a topic name without wildcards that contains {key}, at most 1024 bytes")

@@ -15,6 +15,7 @@ import (
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/applications"
+	"github.com/turnout-mqtt/turnout/node/command"
 	"github.com/turnout-mqtt/turnout/node/directory"
 	"github.com/turnout-mqtt/turnout/node/filewatch"
 	"github.com/turnout-mqtt/turnout/node/fleet"
@@ -49,6 +50,7 @@ type Node struct {
 	peer      *peer.Peer
 	manager   *upstream.Manager
 	commander *upstream.Commander
+	commands  *command.Service
 	gateway   *proxy.Gateway
 	api       *api.API
 	fleet     *fleet.Fleet
@@ -101,6 +103,8 @@ func New(c Config, o Options) (*Node, error) {
 	strays := locate.NewStrays(n.tables)
 	calls[locate.CallName] = strays.Answer
 	maps.Copy(calls, n.applications.Calls())
+	keeper := command.NewKeeper()
+	calls[command.KeeperCall] = keeper.Answer
 	var err error
 	if n.identity, err = newIdentityAlarm(o.Registerer); err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
@@ -179,10 +183,14 @@ func New(c Config, o Options) (*Node, error) {
 		Probe: n.gateway.ProbeNode,
 	})
 	n.connectOverview()
+	n.commands = command.New(command.Options{
+		Tables: n.tables, Channels: n.commander, Keeper: keeper, Network: n.peer, Locate: n.fleet.LocateMany,
+		Explain: n.gateway.Explain,
+	})
 	n.api, err = api.New(api.Options{
 		Applications: &n.applications,
 		Config:       c.API, Tables: n.tables, Proposer: n.peer, Gateways: gateways{n.tables, n.peer.Status, n.ready, n.fleet.NodeFailures, o.Release, n.gateway.Sessions}, Router: router{n.gateway, n.tables},
-		Commander: commander{n.commander, n.tables, n.gateway, n.fleet}, Sessions: n.fleet, Drainer: n.fleet, Freshness: n.peer, NodeFailures: n.fleet, Alarms: n.fleet, Certificates: n.fleet, Connections: n.fleet, Events: n.fleet, Series: n.fleet, Snapshots: snapshots{n.peer}, Remover: n.peer, CheckIdentity: checkIdentity, Ready: n.ready,
+		Commander: n.commands, Sessions: n.fleet, Drainer: n.fleet, Freshness: n.peer, NodeFailures: n.fleet, Alarms: n.fleet, Certificates: n.fleet, Connections: n.fleet, Events: n.fleet, Series: n.fleet, Snapshots: snapshots{n.peer}, Remover: n.peer, CheckIdentity: checkIdentity, Ready: n.ready,
 		Logger: part("api"), Audit: o.Logger.With("part", "audit"), Registerer: o.Registerer, Gatherer: o.Gatherer, Listen: o.Listen,
 		Adopter:        n.newAdopter(),
 		ClusterChecker: checker{upstream.NewChecker(guard)}, StoredSessions: storedSessions{commander: n.commander, tables: n.tables, fleet: n.fleet}, Rules: rules{n.tables}, Moves: n.moves,

@@ -50,6 +50,7 @@ func (n *Node) Close(ctx context.Context) error {
 		}
 		n.registry.Close()
 		n.commander.Close()
+		n.commands.Close()
 		n.closed = errors.Join(append(errs, n.peer.Close())...)
 	})
 	return n.closed

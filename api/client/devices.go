@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"time"
 )
 
 // DeviceQuery chooses devices for a listing or an export. The zero value chooses all.
@@ -98,7 +99,8 @@ func (c *Client) DeleteDevice(ctx context.Context, key string, w WriteOptions) (
 // SendCommand sends a command to a device and returns what is known to have happened to it.
 func (c *Client) SendCommand(ctx context.Context, key string, cmd Command) (CommandResult, error) {
 	var out CommandResult
-	err := c.do(ctx, request{method: http.MethodPost, path: "/v1/devices", segments: []string{key, "commands"}, body: cmd}, 0, &out)
+	wait, _ := time.ParseDuration(cmd.WaitReply) // the gateway refuses a wrong one
+	err := c.do(ctx, request{method: http.MethodPost, path: "/v1/devices", segments: []string{key, "commands"}, body: cmd}, max(wait, 0), &out)
 	return out, err
 }
 

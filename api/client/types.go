@@ -60,13 +60,17 @@ type RingSpec struct {
 
 // ChannelSpec says how commands reach the devices of a cluster.
 type ChannelSpec struct {
-	Kind          string  `json:"kind,omitempty" doc:"emqx (the broker's HTTP publish API), mqtt (a connection held by the gateway), or left out for none"`
-	URL           string  `json:"url,omitempty" doc:"emqx: left out for the management URLs; mqtt: mqtt://host:port, left out for the device's own node"`
-	Credential    string  `json:"credential,omitempty" doc:"env:NAME or file:/path, as for the cluster"`
+	Kind          string  `json:"kind,omitempty" doc:"emqx (the broker's HTTP publish API), mqtt (a connection held by the gateway), http (your own service), or left out for none"`
+	URL           string  `json:"url,omitempty" doc:"emqx: left out for the management URLs; mqtt: mqtt://host:port, left out for the device's own node; http: the service"`
+	Credential    string  `json:"credential,omitempty" doc:"env:NAME or file:/path, as for the cluster; http: the secret that signs requests"`
 	Topic         string  `json:"topic,omitempty" doc:"Topic template; {key} stands for the device key"`
 	QoS           *uint8  `json:"qos,omitempty" doc:"Quality of service, 0 or 1"`
 	ExpirySeconds *uint32 `json:"expiry_seconds,omitempty" doc:"Message expiry in seconds, 0 for none"`
 	MaxBytes      *uint32 `json:"max_bytes,omitempty" doc:"Largest payload in bytes, 1 to 1048576"`
+
+	CA              string `json:"ca,omitempty" since:"2" doc:"env:NAME or file:/path of the CAs to trust for url"`
+	ReplyTopic      string `json:"reply_topic,omitempty" since:"2" doc:"Topic template of replies, with {key} and optionally {id}; left out: devices/{key}/replies"`
+	ReplyCredential string `json:"reply_credential,omitempty" since:"2" doc:"Reference to the MQTT user:password that subscribes to replies; left out: that of an mqtt channel"`
 }
 
 // Cluster is a broker cluster as it is stored. Its spec may be sent back by PUT unchanged.
@@ -290,6 +294,7 @@ type Command struct {
 	PayloadBase64 *string `json:"payload_base64,omitempty" doc:"Payload as bytes in standard base64"`
 	QoS           *uint8  `json:"qos,omitempty" doc:"0 or 1; left out: the channel's"`
 	ExpirySeconds *uint32 `json:"expiry_seconds,omitempty" doc:"Message expiry; left out: the channel's"`
+	WaitReply     string  `json:"wait_reply,omitempty" doc:"How long to wait for the device's reply, such as 10s; at most 60s"`
 }
 
 // CommandResult says truthfully what happened to a command.
@@ -299,6 +304,10 @@ type CommandResult struct {
 	Detail  string `json:"detail,omitempty"`
 	Cluster string `json:"cluster"`
 	Node    string `json:"node,omitempty"`
+
+	Repeated bool          `json:"repeated,omitempty" doc:"Nothing was sent: this is the result of an earlier try with the ID"`
+	Reply    *CommandReply `json:"reply,omitempty"`
+	NoReply  string        `json:"no_reply,omitempty" doc:"Why the wait for a reply ended without one"`
 }
 
 // What became of a session that a broker kept.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -21,15 +20,15 @@ func (a *app) clusterCommand() *cobra.Command {
 
 // clusterFlags describe a broker cluster.
 type clusterFlags struct {
-	driver, credential, managementCA                     string
-	urls, nodes                                          []string
-	port                                                 uint16
-	weight                                               uint32
-	channel, channelURL, channelCredential, channelTopic string
-	upstream                                             upstreamFlags
-	newcomers                                            newcomerFlags
-	returns                                              returnFlags
-	standby                                              standbyFlags
+	driver, credential, managementCA string
+	urls, nodes                      []string
+	port                             uint16
+	weight                           uint32
+	channel                          channelFlags
+	upstream                         upstreamFlags
+	newcomers                        newcomerFlags
+	returns                          returnFlags
+	standby                          standbyFlags
 }
 
 func (a *app) clusterAdd() *cobra.Command {
@@ -134,10 +133,7 @@ func addClusterFlags(c *cobra.Command) *clusterFlags {
 	f.StringVar(&k.managementCA, "management-ca", "", "`REFERENCE` to the CA certificates to trust for the management API instead of the system's, in PEM: env:NAME or file:/path, read on every gateway")
 	f.Uint16Var(&k.port, "port", 0, "MQTT `PORT` of nodes without --node (default 1883)")
 	f.Uint32Var(&k.weight, "weight", 0, "`SHARE` of unknown devices under the policies weighted and least_loaded (default 1)")
-	choiceFlag(c, &k.channel, "channel", "", "how commands are sent to devices", "emqx", "mqtt")
-	f.StringVar(&k.channelURL, "channel-url", "", "`URL` for commands (default: the management URL for emqx, the device's node for mqtt)")
-	f.StringVar(&k.channelCredential, "channel-credential", "", "`REFERENCE` to the credential for commands: env:NAME or file:/path, read on every gateway")
-	f.StringVar(&k.channelTopic, "topic", "", "topic `TEMPLATE` of commands; {key} is replaced by the device key")
+	k.channel.add(c)
 	k.upstream.add(c)
 	k.newcomers.add(c)
 	k.returns.add(c)
@@ -189,33 +185,7 @@ func (k *clusterFlags) layOver(spec *client.ClusterSpec, changed func(string) bo
 	if err := k.standby.layOver(spec, changed); err != nil {
 		return err
 	}
-	return k.layOverChannel(spec, changed)
-}
-
-func (k *clusterFlags) layOverChannel(spec *client.ClusterSpec, changed func(string) bool) error {
-	if !slices.ContainsFunc([]string{"channel", "channel-url", "channel-credential", "topic"}, changed) {
-		return nil
-	}
-	if spec.Channel == nil {
-		spec.Channel = &client.ChannelSpec{}
-	}
-	ch := spec.Channel
-	if changed("channel") {
-		ch.Kind = k.channel
-	}
-	if ch.Kind == "" {
-		return usageError("--channel-url, --channel-credential and --topic need --channel")
-	}
-	if changed("channel-url") {
-		ch.URL = k.channelURL
-	}
-	if changed("channel-credential") {
-		ch.Credential = k.channelCredential
-	}
-	if changed("topic") {
-		ch.Topic = k.channelTopic
-	}
-	return nil
+	return k.channel.layOver(spec, changed)
 }
 
 func (a *app) clusterList() *cobra.Command {
@@ -291,6 +261,7 @@ func clusterFields(c client.Cluster) []field {
 	if ch := s.Channel; ch != nil && ch.Kind != "" {
 		fields = append(fields,
 			field{"channel url", ch.URL}, field{"channel credential", ch.Credential}, field{"topic", ch.Topic}, field{"qos", optional(ch.QoS)},
+			field{"channel ca", ch.CA}, field{"reply topic", ch.ReplyTopic}, field{"reply credential", ch.ReplyCredential},
 			field{"expiry seconds", optional(ch.ExpirySeconds)}, field{"max bytes", optional(ch.MaxBytes)})
 	}
 	return fields

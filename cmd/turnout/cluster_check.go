@@ -17,6 +17,7 @@ import (
 // stand in their way.
 var checkedFlags = []string{
 	"driver", "management-url", "url", "management-ca", "credential", "node", "port", "channel", "channel-url", "channel-credential",
+	"channel-ca", "reply-credential",
 	"tls", "tls-server-name", "tls-ca", "tls-insecure", "tls-cert", "tls-key", "proxy-protocol", "sharing",
 }
 

@@ -1,11 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"fmt"
 	"io"
 	"os"
+	"time"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -17,55 +19,111 @@ import (
 const maxPayload = 1 << 20
 
 func (a *app) deviceCommandVerb() *cobra.Command {
-	var cmd client.Command
-	var payload, file string
-	var qos uint8
-	var expiry uint32
 	c := &cobra.Command{
-		Use: "command KEY", Short: "Send a command to a device", Args: cobra.ExactArgs(1),
-		Long: `Send a command to a device, wherever it is connected, and print the outcome. The exit code is 0 only for the outcomes dispatched (the
-device is subscribed) and accepted (the broker does not say whether it is).`,
+		Use: "command KEY", Short: "Send a command to a device, or to many", Args: cobra.ExactArgs(1),
+		Long: `Send a command to a device, wherever it is connected, and print the outcome. The exit code is 0 only for the
+outcomes dispatched (the device is subscribed) and accepted (the broker does not say whether it is). With --wait-reply
+it is 0 only if the device replies.
+
+With --prefix, --cluster or --file, print one line for each device. The exit code is 0 only if it would be for each.`,
+		Example: `  turnout device command meter-17 --payload read --wait-reply 10s
+  turnout device command --prefix meter- --payload reboot --dry-run
+  turnout device command --prefix meter- --payload reboot --id reboot-7 --rate 500 --yes`,
 	}
-	f := c.Flags()
-	f.StringVar(&payload, "payload", "", "payload as `TEXT`")
-	f.StringVar(&file, "payload-file", "", "`FILE` with the payload, - for standard input")
-	f.Uint8Var(&qos, "qos", 0, "quality of service `QOS`, 0 or 1 (default: the cluster's setting)")
-	f.Uint32Var(&expiry, "expiry", 0, "message expiry in `SECONDS` (default: the cluster's setting)")
-	f.StringVar(&cmd.ID, "id", "", "idempotency `ID`: a repeated command with the same ID is sent once (default: a random one)")
-	c.MarkFlagsOneRequired("payload", "payload-file")
-	c.MarkFlagsMutuallyExclusive("payload", "payload-file")
+	k, s, f := addCommandFlags(c), a.addSelection(c, cobra.NoArgs), c.Flags()
+	f.Lookup("dry-run").Usage = "with --file, --prefix or --cluster: send nothing, and show where each command would go"
+	rate := f.Uint32("rate", 0, "at most this many `COMMANDS` per second (default: as fast as the brokers take them)")
+	sure := f.Bool("yes", false, "send to all devices that --prefix or --cluster selects")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
-		if f.Changed("qos") {
-			cmd.QoS = &qos
+		switch {
+		case f.Changed("rate") && (!s.many() || *rate == 0):
+			return usageError("--rate must be at least 1, and needs --file, --prefix or --cluster")
+		case s.file == "-" && k.file == "-":
+			return usageError("--file and --payload-file cannot both read standard input")
+		case s.many() && s.file == "" && !*sure && !s.dry:
+			return usageError("this sends to every matching device; see which with --dry-run, then confirm with --yes")
 		}
-		if f.Changed("expiry") {
-			cmd.ExpirySeconds = &expiry
+		cmd, err := k.buildCommand(a, f.Changed)
+		if err != nil {
+			return err
 		}
-		if f.Changed("payload-file") {
-			b, err := a.readPayload(file)
-			if err != nil {
-				return fmt.Errorf("read payload: %w", err)
-			}
-			payload = string(b)
-		}
-		if utf8.ValidString(payload) {
-			cmd.Payload = &payload
-		} else {
-			text := base64.StdEncoding.EncodeToString([]byte(payload))
-			cmd.PayloadBase64 = &text
+		if s.many() {
+			batch := client.CommandBatch{Command: cmd, Prefix: s.match.Prefix, Cluster: s.match.Cluster, Rate: *rate}
+			return a.commandMany(ctx, cl, s, batch)
 		}
 		res, err := cl.SendCommand(ctx, args[0], cmd)
 		if err != nil {
 			return err
 		}
-		if err := a.printCommandResult(res); err != nil {
-			return err
-		}
-		if res.Outcome != "dispatched" && res.Outcome != "accepted" {
-			return fmt.Errorf("the command was not delivered: %s", cell(res.Outcome))
-		}
-		return nil
+		return cmp.Or(a.printCommandResult(res), judgeCommand(cmd, res))
 	})
+}
+
+// commandFlags describe the message.
+type commandFlags struct {
+	id, payload, file string
+	qos               uint8
+	expiry            uint32
+	wait              time.Duration
+}
+
+func addCommandFlags(c *cobra.Command) *commandFlags {
+	k, f := &commandFlags{}, c.Flags()
+	f.StringVar(&k.payload, "payload", "", "payload as `TEXT`")
+	f.StringVar(&k.file, "payload-file", "", "`FILE` with the payload, - for standard input")
+	f.Uint8Var(&k.qos, "qos", 0, "quality of service `QOS`, 0 or 1 (default: the cluster's setting)")
+	f.Uint32Var(&k.expiry, "expiry", 0, "message expiry in `SECONDS` (default: the cluster's setting)")
+	f.StringVar(&k.id, "id", "",
+		"idempotency `ID`: for 10 minutes a repeat through any gateway is not sent again (default: a random one)")
+	f.DurationVar(&k.wait, "wait-reply", 0, "wait this `DURATION`, at most 60s, for the device's reply and print it")
+	c.MarkFlagsOneRequired("payload", "payload-file")
+	c.MarkFlagsMutuallyExclusive("payload", "payload-file")
+	return k
+}
+
+func (k *commandFlags) buildCommand(a *app, changed func(string) bool) (client.Command, error) {
+	cmd, payload := client.Command{ID: k.id}, k.payload
+	if changed("qos") {
+		cmd.QoS = &k.qos
+	}
+	if changed("expiry") {
+		cmd.ExpirySeconds = &k.expiry
+	}
+	if changed("wait-reply") {
+		if k.wait <= 0 || k.wait > time.Minute {
+			return cmd, usageError("--wait-reply must be above 0 and at most 60s")
+		}
+		cmd.WaitReply = k.wait.String()
+	}
+	if changed("payload-file") {
+		b, err := a.readPayload(k.file)
+		if err != nil {
+			return cmd, fmt.Errorf("read payload: %w", err)
+		}
+		payload = string(b)
+	}
+	if utf8.ValidString(payload) {
+		cmd.Payload = &payload
+	} else {
+		cmd.PayloadBase64 = new(base64.StdEncoding.EncodeToString([]byte(payload)))
+	}
+	return cmd, nil
+}
+
+func isDelivered(r client.CommandResult) bool {
+	return r.Outcome == client.OutcomeDispatched || r.Outcome == client.OutcomeAccepted
+}
+
+// judgeCommand returns why a result is a failure. A reply proves the delivery, whatever the outcome.
+func judgeCommand(cmd client.Command, r client.CommandResult) error {
+	switch {
+	case r.Reply != nil:
+	case !isDelivered(r):
+		return fmt.Errorf("the command was not delivered: %s", cell(r.Outcome))
+	case cmd.WaitReply != "":
+		return fmt.Errorf("no reply: %s", cell(cmp.Or(r.NoReply, "the first try with this ID did not wait for one")))
+	}
+	return nil
 }
 
 func (a *app) readPayload(file string) ([]byte, error) {
@@ -89,5 +147,20 @@ func (a *app) printCommandResult(r client.CommandResult) error {
 	if a.output == outputJSON {
 		return a.printJSON(r)
 	}
-	return a.printFields([]field{{"outcome", r.Outcome}, {"detail", r.Detail}, {"cluster", r.Cluster}, {"node", r.Node}, {"id", r.ID}})
+	fields := []field{{"outcome", r.Outcome}, {"detail", r.Detail}, {"cluster", r.Cluster}, {"node", r.Node}, {"id", r.ID}}
+	if r.Repeated {
+		fields = append(fields, field{"repeated", "yes; nothing was sent again"})
+	}
+	if r.Reply != nil {
+		fields = append(fields, describeReply(r.Reply))
+	}
+	return a.printFields(fields)
+}
+
+func describeReply(r *client.CommandReply) field {
+	if r.PayloadBase64 != nil {
+		return field{"reply in base64", *r.PayloadBase64}
+	}
+	text, _ := r.Bytes() // only base64 can fail
+	return field{"reply", cmp.Or(string(text), "(empty)")}
 }

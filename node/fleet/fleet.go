@@ -90,6 +90,7 @@ func (f *Fleet) Calls() map[string]peer.Call {
 		callFailures: answerWith(f.answerFailures), callCount: answerWith(f.answerCount), callAlarms: answerWith(f.answerAlarms),
 		callConnections: answerWith(f.answerConnections), callEvents: answerWith(f.answerEvents), callSeries: answerWith(f.answerSeries),
 		callDepartures: answerWith(f.answerDepartures), callFarewell: answerWith(f.answerFarewell),
+		callLocate:       answerWith(f.answerLocate),
 		callEvidence:     answerWith(f.answerEvidence),
 		callCertificates: answerWith(f.answerCertificates), callDevices: answerWith(f.answerDevices), callPulses: answerWith(f.answerPulses),
 	}

@@ -46,11 +46,16 @@ func (f *Fleet) Locate(ctx context.Context, key fsm.DeviceKey) (at []Location, c
 	} else {
 		sessions, complete = f.collectSessions(ctx, key, f.roster(), locateWait)
 	}
+	return listLocations(sessions), complete
+}
+
+// listLocations puts the newest session first.
+func listLocations(sessions []found) (at []Location) {
 	slices.SortFunc(sessions, func(a, b found) int { return byAge(&b, &a) })
 	for _, s := range sessions {
 		at = append(at, Location{Cluster: s.Cluster, Node: s.Node, ClientID: string(s.ClientID)})
 	}
-	return at, complete
+	return at
 }
 
 // searchWithDirectory asks the gateways that the directory names. The directory lags behind the CONNACK, so only all

@@ -38,6 +38,12 @@ func (s *Sender) Reload() error {
 	if err := errors.Join(err, caErr); err != nil {
 		return err
 	}
+	s.Use(secret, ca)
+	return nil
+}
+
+// Use takes the place of Reload for a caller that reads the key of signatures and the CAs itself.
+func (s *Sender) Use(secret []byte, ca *tls.Config) {
 	old := s.current.Swap(&loadedFiles{secret: secret, transport: &http.Transport{
 		Proxy: s.Proxy, DialContext: s.Dial, TLSClientConfig: ca, TLSHandshakeTimeout: 5 * time.Second,
 		IdleConnTimeout: time.Minute, MaxIdleConnsPerHost: s.MaxConns, MaxConnsPerHost: s.MaxConns,
@@ -46,7 +52,6 @@ func (s *Sender) Reload() error {
 	if old != nil {
 		old.transport.CloseIdleConnections()
 	}
-	return nil
 }
 
 // Files is a filewatch.Source.
@@ -65,10 +70,17 @@ func ReadSecret(key, path string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", key, err)
 	}
-	if b = bytes.TrimSpace(textfile.Secret(b)); len(b) < minSecretBytes || bytes.ContainsAny(b, "\r\n") {
+	b, ok := trimSecret(b)
+	if !ok {
 		return nil, fmt.Errorf("%s: %s must hold one line of at least %d bytes", key, path, minSecretBytes)
 	}
 	return b, nil
+}
+
+// trimSecret returns the only line of a text, if that is long enough for a secret.
+func trimSecret(text []byte) (line []byte, ok bool) {
+	line = bytes.TrimSpace(textfile.Secret(text))
+	return line, len(line) >= minSecretBytes && !bytes.ContainsAny(line, "\r\n")
 }
 
 // ReadCA returns a configuration that trusts the authorities in a file, or those of the system without a path. The

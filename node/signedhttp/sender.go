@@ -1,5 +1,5 @@
-// Package signedhttp posts signed requests to the operator's programs: the webhook's receiver and the registry. It owns
-// the secret, the CAs and the connections. Callers decide what a status means and when to retry.
+// Package signedhttp posts signed requests to the operator's programs: the webhook's receiver, the registry and channel
+// services. It owns the secret, the CAs and the connections. Callers decide what a status means and when to retry.
 package signedhttp
 
 import (
@@ -30,6 +30,7 @@ type Sender struct {
 	CAFile     string      // empty: the CAs of the system
 	Header     http.Header // of every request
 	Standard   bool        // decode a whsec_ secret, and stop sending to a URL that answers 410
+	Idempotent bool        // also send the id of a request as Idempotency-Key
 	MaxConns   int
 	Dial       func(ctx context.Context, network, address string) (net.Conn, error)
 	Proxy      func(*http.Request) (*url.URL, error) // nil: none
@@ -62,6 +63,9 @@ func (s *Sender) Post(ctx context.Context, address, id string, body []byte) (Res
 	Sign(r.Header, files.secret, id, time.Now(), body)
 	// With this key net/http retries if the server has closed an idle connection. A nil value is not sent.
 	r.Header["Idempotency-Key"] = nil
+	if s.Idempotent {
+		r.Header.Set("Idempotency-Key", id)
+	}
 	resp, err := files.transport.RoundTrip(r)
 	if err != nil {
 		return Response{}, err

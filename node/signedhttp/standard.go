@@ -30,6 +30,17 @@ func (s *Sender) decodeSecret(secret []byte) ([]byte, error) {
 	return key, nil
 }
 
+// ParseSecret returns the key of signatures in the text of a secret, as a standard Sender reads it from its file.
+func ParseSecret(text []byte) ([]byte, error) {
+	line, ok := trimSecret(text)
+	key, err := new(Sender).decodeSecret(line)
+	if !ok || err != nil {
+		return nil, fmt.Errorf("must hold one line with at least %d bytes, as text or in base64 after %s",
+			minSecretBytes, secretPrefix)
+	}
+	return key, nil
+}
+
 // Warnings says why libraries for Standard Webhooks would reject the signatures. It reads the secret.
 func (s *Sender) Warnings() []string {
 	secret, err := ReadSecret(s.Section, s.SecretFile)

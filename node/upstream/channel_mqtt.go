@@ -5,11 +5,15 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"net"
 	"net/url"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
@@ -24,14 +28,16 @@ const (
 	mqttKeepAlive  = 30               // seconds
 )
 
-// mqttPool holds the MQTT connections of channels of kind "mqtt": one for each channel URL or node, opened when first used.
+// mqttPool holds the MQTT connections of commands: an endpoint for each channel URL or node, opened when first used.
 type mqttPool struct {
 	o     CommanderOptions
 	roots *x509.CertPool // trusted where no CA is named; nil: the system's
 
-	mu     sync.Mutex // guards everything below, and users and used of a connection
-	conns  map[mqttKey]*mqttConn
-	last   uint64 // number of the last connection
+	last     atomic.Uint64 // number of the last connection
+	warnings rate.Sometimes
+
+	mu     sync.Mutex // guards everything below, and users and used of an endpoint
+	conns  map[mqttKey]*mqttEndpoint
 	closed bool
 	wg     sync.WaitGroup // closing connections
 }
@@ -47,49 +53,44 @@ type mqttKey struct {
 	credential string          // the reference
 }
 
-// mqttConn is a place for one session, which is opened again whenever it was lost.
-type mqttConn struct {
-	key      mqttKey
-	clientID string
-	users    int       // commands using it
-	used     time.Time // last time users fell to 0
-
-	gate    chan struct{} // holds one token; whoever took it may touch session
-	session mqttSession
-}
-
 // mqttSession is an established MQTT connection.
 type mqttSession interface {
 	// publish sends the message and waits for its PUBACK. A session that has become doubtful wants to be replaced.
 	publish(ctx context.Context, m driver.Message) (r driver.Result, doubtful bool)
-	lost() <-chan struct{} // closed when the connection has ended
-	close()                // sends DISCONNECT if it can, and waits for the session's goroutines
+	subscribe(ctx context.Context, filter string) error   // with QoS 0
+	unsubscribe(ctx context.Context, filter string) error // any answer of the broker is a success
+	lost() <-chan struct{}                                // closed when the connection has ended
+	close()                                               // sends DISCONNECT if it can, and waits for the session's goroutines
 }
 
 func newMQTTPool(o CommanderOptions) *mqttPool {
-	return &mqttPool{o: o, conns: map[mqttKey]*mqttConn{}}
+	return &mqttPool{o: o, conns: map[mqttKey]*mqttEndpoint{}, warnings: rate.Sometimes{Interval: time.Second}}
 }
 
-// publish sends the message over the target's connection.
+// publish sends the message to the target's node, or to the channel's URL.
 func (p *mqttPool) publish(ctx context.Context, t Target, m driver.Message) driver.Result {
 	key, why := mqttChannel(t)
 	if why != "" {
 		return driver.Reject(why)
 	}
-	conn := p.take(key)
-	if conn == nil {
-		return driver.Reject("the gateway is stopping")
+	e := p.take(key)
+	if e == nil {
+		return driver.Reject(detailStopping)
 	}
-	defer p.release(conn)
-	s, r := p.open(ctx, conn)
-	if s == nil {
-		return r
+	defer p.release(e)
+	return e.publish(ctx, m)
+}
+
+// listenChannel finds where the gateway subscribes to messages of the target. Every kind of channel uses MQTT for that.
+func listenChannel(t Target) (key mqttKey, why string) {
+	cluster := *t.Cluster
+	t.Cluster = &cluster
+	ch := &cluster.Spec.Channel
+	if ch.Kind != fsm.ChannelMQTT {
+		ch.URL, ch.Credential = "", ""
 	}
-	r, doubtful := s.publish(ctx, m)
-	if doubtful {
-		s.close() // its lost channel closes, and the next command opens a new one
-	}
-	return r
+	ch.Credential = cmp.Or(ch.ReplyCredential, ch.Credential)
+	return mqttChannel(t)
 }
 
 // mqttChannel finds where the channel of the target is. A node is met as the spec of its cluster says, so that no credential goes in clear to
@@ -113,7 +114,7 @@ func mqttChannel(t Target) (key mqttKey, why string) {
 	}
 	port := "1883"
 	if u.Scheme == "mqtts" {
-		key.secure, port = true, "8883"
+		key.secure, key.tls.CA, port = true, ch.CA, "8883"
 	}
 	if u.Port() != "" {
 		port = u.Port()
@@ -122,8 +123,8 @@ func mqttChannel(t Target) (key mqttKey, why string) {
 	return key, ""
 }
 
-// take returns the connection for the key with one more user, nil when the pool is closed.
-func (p *mqttPool) take(key mqttKey) *mqttConn {
+// take returns the endpoint for the key with one more user, nil when the pool is closed.
+func (p *mqttPool) take(key mqttKey) *mqttEndpoint {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
@@ -131,68 +132,55 @@ func (p *mqttPool) take(key mqttKey) *mqttConn {
 	}
 	c := p.conns[key]
 	if c == nil {
-		p.last++
-		c = &mqttConn{key: key, clientID: fmt.Sprintf("turnout-%.8s-%d", p.o.Gateway(), p.last), gate: make(chan struct{}, 1)}
-		c.gate <- struct{}{}
+		c = newMQTTEndpoint(p, key)
 		p.conns[key] = c
 	}
 	c.users++
 	return c
 }
 
-func (p *mqttPool) release(c *mqttConn) {
+func (p *mqttPool) release(c *mqttEndpoint) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	c.users--
 	c.used = p.o.Now()
 }
 
-// open returns the connection's session, made anew if there is none or it was lost. Commands that come meanwhile wait for it.
-func (p *mqttPool) open(ctx context.Context, c *mqttConn) (mqttSession, driver.Result) {
-	select {
-	case <-c.gate:
-	case <-ctx.Done():
-		return nil, driver.Reject("channel unreachable")
-	}
-	defer func() { c.gate <- struct{}{} }()
-	if c.session != nil {
-		select {
-		case <-c.session.lost():
-			c.session.close()
-			c.session = nil
-		default:
-			return c.session, driver.Result{}
-		}
-	}
-	s, r := p.connect(ctx, c)
-	c.session = s
-	return s, r
-}
-
-// connect opens a session: MQTT 5.0 first, 3.1.1 when the broker does not take that version. Nothing was handed over when it fails.
-func (p *mqttPool) connect(ctx context.Context, c *mqttConn) (mqttSession, driver.Result) {
-	cred, err := driver.ReadCredential(c.key.credential)
+// connect opens a session: MQTT 5.0 first, 3.1.1 when the broker does not take that version. receive gets the messages
+// of its subscriptions and must not block; it is nil for a session that only publishes. The caller closes the session.
+// If there is none, the result says why.
+func (p *mqttPool) connect(ctx context.Context, key mqttKey, receive func(driver.Message)) (mqttSession, driver.Result) {
+	cred, err := driver.ReadCredential(key.credential)
 	if err != nil {
 		return nil, driver.Reject("the channel's credential is not usable: " + err.Error())
 	}
-	config, err := p.tlsConfig(c.key)
+	config, err := p.tlsConfig(key)
 	if err != nil {
 		return nil, driver.Reject("the nodes' tls.ca is not usable: " + err.Error())
 	}
-	s, r, otherVersion := p.attempt(ctx, c, config, cred, connect5)
+	login := mqttLogin{fmt.Sprintf("turnout-%.8s-%d", p.o.Gateway(), p.last.Add(1)), cred, receive}
+	s, r, otherVersion := p.attempt(ctx, key, config, login, connect5)
 	if otherVersion {
-		s, r, _ = p.attempt(ctx, c, config, cred, connect3)
+		s, r, _ = p.attempt(ctx, key, config, login, connect3)
 	}
 	if s == nil {
-		p.o.Logger.Warn("command channel: no MQTT session", "address", c.key.address, "detail", r.Detail)
-		return nil, r
+		p.warnings.Do(func() {
+			p.o.Logger.Warn("command channel: no MQTT session", "address", key.address, "detail", r.Detail)
+		})
 	}
 	return s, r
 }
 
-// connector makes a session on a fresh connection, which it owns from then on. otherVersion says that the broker may do better with
-// another protocol version.
-type connector func(ctx context.Context, conn net.Conn, clientID string, cred driver.Credential) (s mqttSession, r driver.Result, otherVersion bool)
+// mqttLogin is the client behind a session.
+type mqttLogin struct {
+	clientID   string
+	credential driver.Credential
+	receive    func(driver.Message)
+}
+
+// connector makes a session on a fresh connection, which it owns from then on. otherVersion says that the broker may do
+// better with another protocol version.
+type connector func(context.Context, *boundedConn, mqttLogin) (s mqttSession, r driver.Result, otherVersion bool)
 
 // tlsConfig returns what a connection for the key is secured with, nil for plain TCP.
 func (p *mqttPool) tlsConfig(key mqttKey) (*tls.Config, error) {
@@ -212,10 +200,12 @@ func (p *mqttPool) tlsConfig(key mqttKey) (*tls.Config, error) {
 	return config, nil
 }
 
-func (p *mqttPool) attempt(ctx context.Context, c *mqttConn, config *tls.Config, cred driver.Credential, f connector) (mqttSession, driver.Result, bool) {
+func (p *mqttPool) attempt(
+	ctx context.Context, key mqttKey, config *tls.Config, login mqttLogin, f connector,
+) (mqttSession, driver.Result, bool) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	target := dial.Target{Address: c.key.address, ProxyHeader: c.key.header != fsm.ProxyNone, TLS: config}
+	target := dial.Target{Address: key.address, ProxyHeader: key.header != fsm.ProxyNone, TLS: config}
 	conn, step, err := dial.Dialer(p.o.Guard.DialContext).Connect(ctx, target)
 	if step == cause.Securing {
 		err = driver.HandshakeError(err)
@@ -223,7 +213,7 @@ func (p *mqttPool) attempt(ctx context.Context, c *mqttConn, config *tls.Config,
 	if err != nil {
 		return nil, driver.RejectUnreachable(err), false
 	}
-	return f(ctx, &boundedConn{Conn: conn}, c.clientID, cred)
+	return f(ctx, &boundedConn{Conn: conn, subscribes: login.receive != nil}, login)
 }
 
 // sweep closes the connections that nobody uses and nobody will need.
@@ -236,7 +226,7 @@ func (p *mqttPool) sweep(topo *fsm.Topology) {
 			continue
 		}
 		delete(p.conns, key)
-		p.shut(c)
+		p.wg.Go(c.close)
 	}
 }
 
@@ -250,22 +240,13 @@ func needed(topo *fsm.Topology, key mqttKey) bool {
 	return ok && n.Address == key.address
 }
 
-// shut closes a connection that is out of the map and has no users. The caller holds mu.
-func (p *mqttPool) shut(c *mqttConn) {
-	p.wg.Go(func() {
-		if c.session != nil {
-			c.session.close()
-		}
-	})
-}
-
 // close closes every connection and waits for that. No command may be on its way.
 func (p *mqttPool) close() {
 	p.mu.Lock()
 	p.closed = true
 	for key, c := range p.conns {
 		delete(p.conns, key)
-		p.shut(c)
+		p.wg.Go(c.close)
 	}
 	p.mu.Unlock()
 	p.wg.Wait()
@@ -277,4 +258,25 @@ func mqttRefusal(credentials bool) driver.Result {
 		return driver.Reject("channel credentials refused")
 	}
 	return driver.Reject("channel unreachable: the broker refuses the connection")
+}
+
+var errFilterRefused = errors.New("the broker refuses the subscription")
+
+const detailClosed = "the connection ended before the broker acknowledged it; some brokers refuse a topic in this way"
+
+// unacknowledged is the result of a message that may have left before the error.
+func unacknowledged(err error) driver.Result {
+	if errors.Is(err, context.DeadlineExceeded) {
+		return driver.Result{Outcome: driver.Unknown, Detail: "the broker did not acknowledge it in time"}
+	}
+	return driver.Result{Outcome: driver.Unknown, Detail: detailClosed}
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
 }

@@ -277,7 +277,7 @@ func TestMQTTToNodeAsTheSpecSays(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			x := onNode("")
 			x.Cluster.Spec.TLS, x.Cluster.Spec.ProxyProtocol, x.Cluster.Spec.Channel.Credential = tt.tls, tt.header, "env:TURNOUT_TEST_CHANNEL"
-			x.Node.Address = demanding(t, &x.Cluster.Spec, &tls.Config{Certificates: server.TLS.Certificates})
+			x.Node.Address = serveBySpec(t, &x.Cluster.Spec, &tls.Config{Certificates: server.TLS.Certificates}, (&closingBroker{}).serve)
 			c, _ := newCommander(t, newFakeLog(), newTestMetrics())
 			want := driver.Accepted
 			if tt.detail != "" {

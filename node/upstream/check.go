@@ -83,8 +83,7 @@ func checkReferences(spec *fsm.ClusterSpec) (found []Finding) {
 	}
 	_, err := driver.ReadCredential(spec.Credential)
 	refuse("credential", err)
-	_, err = driver.ReadCredential(spec.Channel.Credential)
-	refuse("channel.credential", err)
+	checkChannelReferences(&spec.Channel, refuse)
 	_, err = driver.ReadCA(spec.ManagementCA)
 	refuse("management_ca", err)
 	if spec.TLS != nil {

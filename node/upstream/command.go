@@ -1,7 +1,6 @@
 package upstream
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"strings"
@@ -34,12 +33,12 @@ type Target struct {
 
 // Command is what the cloud wants a device to get.
 type Command struct {
-	// ID makes the command idempotent on this gateway: for 10 minutes the same device, ID and payload give the earlier result
-	// without sending again, unless that was Rejected. 0–128 bytes of printable text; empty for none.
+	// ID is sent as correlation data. 0–128 bytes of printable text; empty for none.
 	ID            string
 	Payload       []byte  // at most Channel.MaxBytes
 	QoS           *uint8  // 0 or 1, nil for the channel's
 	ExpirySeconds *uint32 // nil for the channel's
+	WantsReply    bool    // see Delivery.Reply
 }
 
 const (
@@ -65,12 +64,16 @@ type CommanderOptions struct {
 
 // Commander hands commands for devices to their cluster's channel. It may be used by any number of goroutines.
 type Commander struct {
-	o       CommanderOptions
-	drivers driverTable
-	http    *driver.HTTPClient
-	mqtt    *mqttPool
-	recent  *recentCommands
-	slots   chan struct{} // one for each command on its way
+	o        CommanderOptions
+	drivers  driverTable
+	http     *driver.HTTPClient
+	mqtt     *mqttPool
+	services channelServices
+	windows  windows
+	avoided  avoidedServers
+
+	recent *recentCommands // of Send
+	slots  chan struct{}   // one for each Send on its way
 
 	ctx    context.Context // of the commands on their way and of follow
 	cancel context.CancelFunc
@@ -101,16 +104,28 @@ func (c *Commander) Close() {
 	c.wg.Wait()
 	c.mqtt.close()
 	c.http.Close()
+	c.services.sweep(&fsm.Topology{})
+}
+
+// beginWork makes Close wait until the caller has called c.wg.Done. It returns false after Close.
+func (c *Commander) beginWork() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.closed {
+		c.wg.Add(1)
+	}
+	return !c.closed
 }
 
 // spawn runs f in a goroutine that Close waits for; false after Close.
 func (c *Commander) spawn(f func()) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.closed {
+	if !c.beginWork() {
 		return false
 	}
-	c.wg.Go(f)
+	go func() {
+		defer c.wg.Done()
+		f()
+	}()
 	return true
 }
 
@@ -120,6 +135,8 @@ func (c *Commander) follow() {
 	topo := c.o.Tables.Topology()
 	for {
 		c.mqtt.sweep(topo)
+		c.services.sweep(topo)
+		c.windows.sweep(topo)
 		for name := range known {
 			if topo.Cluster(name) == nil {
 				delete(known, name)
@@ -141,91 +158,9 @@ func (c *Commander) follow() {
 	}
 }
 
-// Send hands a command over and returns what is known afterwards. A command that is on its way goes on when ctx ends: the caller then
-// gets Unknown, and a second call with the same ID the true outcome.
-func (c *Commander) Send(ctx context.Context, t Target, cmd Command) driver.Result {
-	if t.Cluster == nil {
-		return driver.Reject("the device has no cluster")
-	}
-	r := c.send(ctx, t, cmd)
-	kind := t.Cluster.Spec.Channel.Kind
-	if kind == fsm.ChannelNone {
-		kind = "none"
-	}
-	c.o.Metrics.commands.WithLabelValues(string(t.Cluster.Name), kind, string(r.Outcome)).Inc()
-	return r
-}
-
-func (c *Commander) send(ctx context.Context, t Target, cmd Command) driver.Result {
-	m, why := prepare(t, cmd)
-	if why != "" {
-		return driver.Reject(why)
-	}
-	flight, first, why := c.recent.begin(t.Key, cmd.ID, cmd.Payload)
-	if why != "" {
-		return driver.Reject(why)
-	}
-	if first && !c.launch(flight, t, m) {
-		c.recent.finish(flight, driver.Reject("the gateway has too many commands on their way, or is stopping"))
-	}
-	select {
-	case <-flight.done:
-		return flight.result
-	case <-ctx.Done():
-	}
-	select {
-	case <-flight.done: // both were ready
-		return flight.result
-	default:
-		return driver.Result{Outcome: driver.Unknown, Detail: "the caller did not wait for the answer"}
-	}
-}
-
-// launch carries the command out in a goroutine of its own; false when there is no room for it.
-func (c *Commander) launch(f *flight, t Target, m driver.Message) bool {
-	select {
-	case c.slots <- struct{}{}:
-	default:
-		return false
-	}
-	ok := c.spawn(func() {
-		defer func() { <-c.slots }()
-		ctx, cancel := context.WithTimeout(c.ctx, commandTimeout)
-		defer cancel()
-		r := c.handOver(ctx, t, m)
-		c.recent.finish(f, r)
-		c.o.Logger.Debug("command handed over", "cluster", string(t.Cluster.Name), "outcome", string(r.Outcome), "detail", r.Detail)
-	})
-	if !ok {
-		<-c.slots
-	}
-	return ok
-}
-
-// handOver publishes through the driver that the channel names. A static cluster may publish through EMQX, for example.
-func (c *Commander) handOver(ctx context.Context, t Target, m driver.Message) driver.Result {
-	spec, channel := t.Cluster.Spec, t.Cluster.Spec.Channel
-	if channel.Kind == fsm.ChannelMQTT {
-		return resultForDevice(ctx, nil, t, m.Topic, c.mqtt.publish(ctx, t, m))
-	}
-	if channel.URL != "" { // another server, which must not get the management credential
-		spec.ManagementURLs, spec.ManagementCA, spec.Credential = []string{channel.URL}, "", ""
-	}
-	spec.Driver, spec.Credential = channel.Kind, cmp.Or(channel.Credential, spec.Credential)
-	publisher, ok := c.drivers.newDriver(spec, c.http).(driver.Publisher)
-	if !ok {
-		return driver.Reject("this gateway cannot publish through this kind of channel")
-	}
-	if _, err := driver.ReadCredential(spec.Credential); err != nil {
-		return driver.Reject("the channel's credential is not usable: " + err.Error())
-	}
-	r, clients := publisher.Publish(ctx, m)
-	return resultForDevice(ctx, clients, t, m.Topic, r)
-}
-
 // SessionDeleter returns the driver of a cluster if it can delete sessions, and otherwise nil.
 func (c *Commander) SessionDeleter(cluster *fsm.Cluster) driver.SessionDeleter {
-	d, _ := c.drivers.newDriver(cluster.Spec, c.http).(driver.SessionDeleter)
+	d, _ := c.drivers.newDriver(c.http.SpecOf(cluster), c.http).(driver.SessionDeleter)
 	return d
 }
 
@@ -250,6 +185,9 @@ func prepare(t Target, cmd Command) (m driver.Message, why string) {
 		return m, "the command id must be at most 128 bytes of printable text"
 	}
 	m.Topic, why = fillTopic(ch.Topic, t)
+	if why == "" && cmd.WantsReply {
+		m.ResponseTopic, why = fillReplyTopic(t, m)
+	}
 	return m, why
 }
 
@@ -267,10 +205,10 @@ func fillTopic(template string, t Target) (topic, why string) {
 	}
 	pairs := make([]string, 0, 2*len(values))
 	for _, v := range values {
-		pairs = append(pairs, v.placeholder, v.value)
 		if !strings.Contains(template, v.placeholder) {
 			continue
 		}
+		pairs = append(pairs, v.placeholder, v.value)
 		switch {
 		case v.value == "":
 			return "", v.name + " is part of the topic and not known"
@@ -280,7 +218,11 @@ func fillTopic(template string, t Target) (topic, why string) {
 			return "", v.name + " adds topic levels, and no such device is recorded or connected; assign it first"
 		}
 	}
-	topic = strings.NewReplacer(pairs...).Replace(template)
+	if len(pairs) == 2 { // the usual case; a Replacer takes long to build
+		topic = strings.ReplaceAll(template, pairs[0], pairs[1])
+	} else {
+		topic = strings.NewReplacer(pairs...).Replace(template)
+	}
 	switch {
 	case len(topic) > maxTopicBytes:
 		return "", "the topic is longer than MQTT allows"

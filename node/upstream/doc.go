@@ -7,8 +7,8 @@
 // of the list that the plan was made from. A poll that fails or names nobody changes nothing. Absence makes a member
 // suspect; only absence over many polls together with minutes of silence on its MQTT port removes it, and never many at once.
 //
-// Commands go the other way, on every gateway: [Commander.Send] fills the channel's topic template, hands the payload to
-// the broker's publish API or to an MQTT connection that it holds, and says truthfully what is known afterwards.
+// Commands go the other way, on every gateway: [Commander.Publish] fills the channel's topic template, hands the payload
+// to the broker's publish API, an MQTT connection or the operator's service, and says truthfully what is known afterwards.
 //
 // What differs between broker products is behind package driver. drivers.go has the table of drivers.
 //

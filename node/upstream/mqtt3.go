@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -22,15 +23,15 @@ type session3 struct {
 }
 
 // connect3 implements connector.
-func connect3(ctx context.Context, conn net.Conn, clientID string, cred driver.Credential) (mqttSession, driver.Result, bool) {
+func connect3(ctx context.Context, conn *boundedConn, login mqttLogin) (mqttSession, driver.Result, bool) {
 	ended, once := make(chan struct{}), new(sync.Once)
 	o := mqtt.NewClientOptions()
 	o.AddBroker("tcp://channel") // not dialed: the connection is there
 	o.SetCustomOpenConnectionFn(func(*url.URL, mqtt.ClientOptions) (net.Conn, error) { return conn, nil })
 	o.SetProtocolVersion(4)
-	o.SetClientID(clientID)
-	o.SetUsername(cred.Key)
-	o.SetPassword(cred.Secret)
+	o.SetClientID(login.clientID)
+	o.SetUsername(login.credential.Key)
+	o.SetPassword(login.credential.Secret)
 	o.SetCleanSession(true)
 	o.SetAutoReconnect(false)
 	o.SetConnectRetry(false)
@@ -39,6 +40,11 @@ func connect3(ctx context.Context, conn net.Conn, clientID string, cred driver.C
 	o.SetPingTimeout(connectTimeout)
 	o.SetWriteTimeout(mqttWriteTimeout)
 	o.SetConnectionLostHandler(func(mqtt.Client, error) { once.Do(func() { close(ended) }) })
+	if login.receive != nil {
+		o.SetDefaultPublishHandler(func(_ mqtt.Client, m mqtt.Message) {
+			login.receive(driver.Message{Topic: m.Topic(), Payload: m.Payload(), QoS: m.Qos(), Retain: m.Retained()})
+		})
+	}
 	s := &session3{client: mqtt.NewClient(o), ended: ended, once: once}
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	token := s.client.Connect()
@@ -64,17 +70,11 @@ func connect3(ctx context.Context, conn net.Conn, clientID string, cred driver.C
 
 // publish implements mqttSession.
 func (s *session3) publish(ctx context.Context, m driver.Message) (driver.Result, bool) {
-	token := s.client.Publish(m.Topic, m.QoS, false, m.Payload)
-	select {
-	case <-token.Done():
-	case <-ctx.Done():
-		return driver.Result{Outcome: driver.Unknown, Detail: "the broker did not acknowledge it in time"}, true
-	}
-	if errors.Is(token.Error(), mqtt.ErrNotConnected) {
+	switch err := s.awaitToken(ctx, s.client.Publish(m.Topic, m.QoS, m.Retain, m.Payload)); {
+	case errors.Is(err, mqtt.ErrNotConnected):
 		return driver.Reject("channel unreachable"), true
-	}
-	if token.Error() != nil {
-		return driver.Result{Outcome: driver.Unknown, Detail: "the connection to the broker was lost"}, true
+	case err != nil:
+		return unacknowledged(err), true
 	}
 	r := driver.Result{Outcome: driver.Accepted, Detail: "the broker acknowledged it; MQTT 3.1.1 does not tell whether anybody is subscribed"}
 	if m.QoS == 0 {
@@ -84,6 +84,36 @@ func (s *session3) publish(ctx context.Context, m driver.Message) (driver.Result
 		r.Detail += "; MQTT 3.1.1 carries no expiry"
 	}
 	return r, false
+}
+
+// awaitToken waits for the end of an operation. The client may forget one that began while the connection broke.
+func (s *session3) awaitToken(ctx context.Context, token mqtt.Token) error {
+	select {
+	case <-token.Done():
+	case <-s.ended:
+	case <-ctx.Done():
+	}
+	if isClosed(token.Done()) {
+		return token.Error()
+	}
+	return cmp.Or(ctx.Err(), net.ErrClosed)
+}
+
+// subscribe implements mqttSession.
+func (s *session3) subscribe(ctx context.Context, filter string) error {
+	token := s.client.Subscribe(filter, 0, nil)
+	if err := s.awaitToken(ctx, token); err != nil {
+		return err
+	}
+	if token.(*mqtt.SubscribeToken).Result()[filter] >= 0x80 {
+		return errFilterRefused
+	}
+	return nil
+}
+
+// unsubscribe implements mqttSession.
+func (s *session3) unsubscribe(ctx context.Context, filter string) error {
+	return s.awaitToken(ctx, s.client.Unsubscribe(filter))
 }
 
 // lost implements mqttSession.

@@ -3,7 +3,6 @@ package upstream
 import (
 	"context"
 	"errors"
-	"net"
 
 	"github.com/eclipse/paho.golang/packets"
 	"github.com/eclipse/paho.golang/paho"
@@ -21,19 +20,23 @@ type session5 struct {
 }
 
 // connect5 implements connector.
-func connect5(ctx context.Context, conn net.Conn, clientID string, cred driver.Credential) (mqttSession, driver.Result, bool) {
+func connect5(ctx context.Context, conn *boundedConn, login mqttLogin) (mqttSession, driver.Result, bool) {
 	ended, end := context.WithCancel(context.Background())
 	client := paho.NewClient(paho.ClientConfig{
 		Conn:               conn,
 		OnClientError:      func(error) { end() },
 		OnServerDisconnect: func(*paho.Disconnect) { end() },
 		PacketTimeout:      commandTimeout, // the contexts are shorter
-		// Nothing is subscribed to; a handler keeps the client from making a router.
-		OnPublishReceived: []func(paho.PublishReceived) (bool, error){func(paho.PublishReceived) (bool, error) { return true, nil }},
+		OnPublishReceived: []func(paho.PublishReceived) (bool, error){func(r paho.PublishReceived) (bool, error) {
+			if login.receive != nil {
+				login.receive(readMessage5(r.Packet))
+			}
+			return true, nil
+		}},
 	})
-	receive, packet := uint16(16), uint32(maxInboundPacket)
+	receive, packet, cred := uint16(16), uint32(conn.packetLimit()), login.credential
 	cp := &paho.Connect{
-		ClientID: clientID, KeepAlive: mqttKeepAlive, CleanStart: true,
+		ClientID: login.clientID, KeepAlive: mqttKeepAlive, CleanStart: true,
 		Username: cred.Key, UsernameFlag: cred.Key != "", Password: []byte(cred.Secret), PasswordFlag: cred.Key != "",
 		Properties: &paho.ConnectProperties{ReceiveMaximum: &receive, MaximumPacketSize: &packet},
 	}
@@ -72,6 +75,7 @@ func connect5(ctx context.Context, conn net.Conn, clientID string, cred driver.C
 // publish implements mqttSession.
 func (s *session5) publish(ctx context.Context, m driver.Message) (driver.Result, bool) {
 	p := &paho.Publish{QoS: m.QoS, Topic: m.Topic, Payload: m.Payload, Properties: &paho.PublishProperties{}}
+	p.Retain, p.Properties.ResponseTopic = m.Retain, m.ResponseTopic
 	if m.Expiry > 0 {
 		p.Properties.MessageExpiry = &m.Expiry
 	}
@@ -80,7 +84,7 @@ func (s *session5) publish(ctx context.Context, m driver.Message) (driver.Result
 		p.Properties.User = paho.UserProperties{{Key: "command_id", Value: m.ID}}
 	}
 	// 64 bytes are more than fixed header, packet identifier and the fixed parts of the properties take.
-	if s.maxPacket > 0 && len(m.Topic)+len(m.Payload)+2*len(m.ID)+64 > int(s.maxPacket) {
+	if s.maxPacket > 0 && len(m.Topic)+len(m.ResponseTopic)+len(m.Payload)+2*len(m.ID)+64 > int(s.maxPacket) {
 		return driver.Reject("larger than the broker takes"), false
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -90,10 +94,8 @@ func (s *session5) publish(ctx context.Context, m driver.Message) (driver.Result
 	switch {
 	case errors.Is(err, paho.ErrInvalidArguments):
 		return driver.Reject("the broker does not take this QoS"), false
-	case err != nil && res == nil && errors.Is(err, context.DeadlineExceeded):
-		return driver.Result{Outcome: driver.Unknown, Detail: "the broker did not acknowledge it in time"}, true
 	case err != nil && res == nil:
-		return driver.Result{Outcome: driver.Unknown, Detail: "the connection ended before the broker acknowledged it"}, true
+		return unacknowledged(err), true
 	case m.QoS == 0:
 		return driver.Result{Outcome: driver.Accepted, Detail: "sent with QoS 0, which is not acknowledged"}, false
 	}
@@ -118,8 +120,39 @@ func pubackOutcome(code byte) driver.Result {
 	return driver.Reject("the broker refuses the message")
 }
 
+func readMessage5(p *paho.Publish) driver.Message {
+	m := driver.Message{Topic: p.Topic, Payload: p.Payload, QoS: p.QoS, Retain: p.Retain}
+	if p.Properties != nil {
+		m.ID = string(p.Properties.CorrelationData)
+	}
+	return m
+}
+
+// subscribe implements mqttSession.
+func (s *session5) subscribe(ctx context.Context, filter string) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.ended, cancel)()
+	ack, err := s.client.Subscribe(ctx, &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: filter}}})
+	if err != nil && ack != nil {
+		return errFilterRefused
+	}
+	return err
+}
+
+// unsubscribe implements mqttSession.
+func (s *session5) unsubscribe(ctx context.Context, filter string) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.ended, cancel)()
+	if ack, err := s.client.Unsubscribe(ctx, &paho.Unsubscribe{Topics: []string{filter}}); ack == nil {
+		return err
+	}
+	return nil
+}
+
 // lost implements mqttSession.
-func (s *session5) lost() <-chan struct{} { return s.client.Done() }
+func (s *session5) lost() <-chan struct{} { return s.ended.Done() }
 
 // close implements mqttSession.
 func (s *session5) close() {

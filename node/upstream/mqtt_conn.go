@@ -1,14 +1,18 @@
 package upstream
 
 import (
+	"encoding/binary"
 	"errors"
 	"net"
 	"sync"
 	"time"
 )
 
-// maxInboundPacket bounds a packet from a broker. A connection of ours subscribes to nothing, so all that comes is acknowledgements.
-const maxInboundPacket = 64 << 10
+// Limits of a packet from a broker.
+const (
+	maxInboundPacket  = 64 << 10 // on a connection that only publishes
+	maxInboundMessage = 16 << 20 // on one that subscribes
+)
 
 const mqttWriteTimeout = 5 * time.Second
 
@@ -20,6 +24,8 @@ var errPacketTooLarge = errors.New("packet from the broker is too large")
 type boundedConn struct {
 	net.Conn
 	sync.Mutex
+	subscribes bool
+	unsent     []byte // the start of a packet that a writer with the lock has not finished
 
 	rest     int  // bytes of the current packet still to come
 	inLength bool // between the first byte of a packet and the end of its remaining length
@@ -57,13 +63,38 @@ func (c *boundedConn) next(b byte) bool {
 		return c.digits < 4
 	}
 	c.inLength, c.rest = false, c.length
-	return c.length <= maxInboundPacket
+	return c.length <= c.packetLimit()
 }
 
-// Write implements net.Conn.
+func (c *boundedConn) packetLimit() int {
+	if c.subscribes {
+		return maxInboundMessage
+	}
+	return maxInboundPacket
+}
+
+// Write implements net.Conn. The MQTT 5 client writes a packet in five pieces, which leave here in one system call.
 func (c *boundedConn) Write(b []byte) (int, error) {
+	packet := b
+	if len(c.unsent) > 0 || !isWholePacket(b) {
+		if c.unsent = append(c.unsent, b...); !isWholePacket(c.unsent) {
+			return len(b), nil
+		}
+		packet, c.unsent = c.unsent, nil
+	}
 	if err := c.Conn.SetWriteDeadline(time.Now().Add(mqttWriteTimeout)); err != nil {
 		return 0, err
 	}
-	return c.Conn.Write(b)
+	if _, err := c.Conn.Write(packet); err != nil {
+		return 0, err
+	}
+	return len(b), nil
+}
+
+func isWholePacket(b []byte) bool {
+	if len(b) < 2 {
+		return false
+	}
+	length, digits := binary.Uvarint(b[1:])
+	return digits > 0 && uint64(len(b)-1-digits) >= length
 }

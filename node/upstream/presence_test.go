@@ -35,6 +35,11 @@ func TestOutcomeIsAboutTheDevice(t *testing.T) {
 		{"away", Absent, unknown, unknown, 200, driver.Offline},
 		{"away, nobody is subscribed", Absent, unknown, unknown, 202, driver.Offline},
 		{"away, the broker keeps its session", Absent, sleeping, own, 200, driver.Offline},
+		{"away, its session has other topics", Absent, sleeping, others, 200, driver.Offline},
+		{"$queue", Connected, online, `[{"topic":"$queue/devices/#"}]`, 200, driver.Dispatched},
+		{"$exclusive", Connected, online, `[{"topic":"$exclusive/devices/+/commands"}]`, 200, driver.Dispatched},
+		{"$queue of another topic", Connected, online, `[{"topic":"$queue/x/#"}]`, 200, driver.NoSubscriber},
+		{"a prefix of tomorrow", Connected, online, `[{"topic":"$new/a/devices/#"}]`, 200, driver.Accepted},
 		{"connected without a gateway", Absent, online, own, 200, driver.Dispatched},
 		{"a gateway is missing", PresenceUnknown, unknown, unknown, 202, driver.NoSubscriber},
 		{"a gateway is missing, the broker knows", PresenceUnknown, sleeping, own, 200, driver.Offline},
@@ -65,7 +70,7 @@ func TestOutcomeIsAboutTheDevice(t *testing.T) {
 		if r.Outcome != tc.want || r.Detail == "" {
 			t.Errorf("%s: %+v, want %s", tc.name, r, tc.want)
 		}
-		if lost := strings.Contains(r.Detail, "lost"); lost != (tc.want == driver.Offline && tc.had == http.StatusAccepted) {
+		if lost := strings.Contains(r.Detail, "lost"); lost != (tc.want == driver.Offline && tc.topics != own) {
 			t.Errorf("%s: the detail is %q", tc.name, r.Detail)
 		}
 	}

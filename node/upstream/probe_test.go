@@ -164,6 +164,11 @@ func TestProbeSpeaksAsTheSpecSays(t *testing.T) {
 // demanding is a node that wants the PROXY header and the TLS of the spec, and answers nothing else.
 func demanding(t *testing.T, spec *fsm.ClusterSpec, config *tls.Config) string {
 	t.Helper()
+	return serveBySpec(t, spec, config, func(conn net.Conn) { serveProbe(conn, "\x20\x02\x00\x00", nil) })
+}
+
+func serveBySpec(t *testing.T, spec *fsm.ClusterSpec, config *tls.Config, serve func(net.Conn)) string {
+	t.Helper()
 	return serving(t, func(conn net.Conn) {
 		if spec.ProxyProtocol != fsm.ProxyNone && !tookHeader(conn) {
 			_ = conn.Close()
@@ -172,7 +177,7 @@ func demanding(t *testing.T, spec *fsm.ClusterSpec, config *tls.Config) string {
 		if spec.TLS != nil {
 			conn = tls.Server(conn, config)
 		}
-		serveProbe(conn, "\x20\x02\x00\x00", nil)
+		serve(conn)
 	})
 }
 

@@ -2,6 +2,7 @@ package upstream
 
 import (
 	"container/list"
+	"context"
 	"crypto/sha256"
 	"sync"
 	"time"
@@ -9,6 +10,45 @@ import (
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
+
+// Send is [Commander.Publish] for programs written for a released version. For 10 minutes, the same device, ID and
+// payload give the earlier result, unless that was Rejected. A command goes on when ctx ends: the caller then gets
+// Unknown, and a second call with the same ID the true outcome. Gateways share their IDs in package command instead.
+func (c *Commander) Send(ctx context.Context, t Target, cmd Command) driver.Result {
+	cmd.WantsReply = false
+	flight, first, why := c.recent.begin(t.Key, cmd.ID, cmd.Payload)
+	if why != "" {
+		return driver.Reject(why)
+	}
+	if first && !c.launchFlight(flight, t, cmd) {
+		c.recent.finish(flight, driver.Reject("the gateway has too many commands on their way, or is stopping"))
+	}
+	select {
+	case <-flight.done:
+	case <-ctx.Done():
+	}
+	if !isClosed(flight.done) {
+		return driver.Result{Outcome: driver.Unknown, Detail: "the caller did not wait for the answer"}
+	}
+	return flight.result
+}
+
+// launchFlight publishes in a goroutine of its own; false when there is no room for it.
+func (c *Commander) launchFlight(f *flight, t Target, cmd Command) bool {
+	select {
+	case c.slots <- struct{}{}:
+	default:
+		return false
+	}
+	ok := c.spawn(func() {
+		defer func() { <-c.slots }()
+		c.recent.finish(f, c.Publish(c.ctx, t, cmd).Result)
+	})
+	if !ok {
+		<-c.slots
+	}
+	return ok
+}
 
 // recentCommands remembers results by device and command ID, so that a repeated request is not sent twice. It holds at most
 // idempotencySize finished commands, the oldest go first, and besides them those on their way, which maxInFlight bounds.

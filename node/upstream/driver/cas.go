@@ -86,6 +86,7 @@ func (c *CACache) Files(tables *fsm.Tables) func(each func(what string, reload f
 		usedPairs := map[[2]string]bool{}
 		for _, cluster := range tables.Topology().Clusters {
 			used[cluster.Spec.ManagementCA] = cluster.Name
+			used[cluster.Spec.Channel.CA] = cluster.Name
 			if t := cluster.Spec.TLS; t != nil {
 				used[t.CA], usedPairs[[2]string{t.Cert, t.Key}] = cluster.Name, true
 			}

@@ -9,6 +9,9 @@ type Message struct {
 	Payload []byte
 	QoS     uint8
 	Expiry  uint32 // seconds, 0 for none
+	Retain  bool
+	// ResponseTopic is where the device should reply, with ID as correlation data. Empty: nobody waits.
+	ResponseTopic string
 }
 
 // Outcome is what is known about a command after it was handed over. The set is closed; the texts are the API's.

@@ -21,6 +21,7 @@ type publishRequest struct {
 
 type publishProperties struct {
 	Expiry          uint32            `json:"message_expiry_interval,omitempty"`
+	ResponseTopic   string            `json:"response_topic,omitempty"`
 	CorrelationData string            `json:"correlation_data,omitempty"`
 	User            map[string]string `json:"user_properties,omitempty"`
 }
@@ -56,7 +57,7 @@ func (d restAPI) Publish(ctx context.Context, m driver.Message) (driver.Result, 
 
 func newPublishRequest(m driver.Message) publishRequest {
 	p := publishRequest{Topic: m.Topic, Payload: base64.StdEncoding.EncodeToString(m.Payload), Encoding: "base64", QoS: m.QoS}
-	p.Properties.Expiry = m.Expiry
+	p.Retain, p.Properties.Expiry, p.Properties.ResponseTopic = m.Retain, m.Expiry, m.ResponseTopic
 	if m.ID != "" {
 		p.Properties.CorrelationData = m.ID
 		p.Properties.User = map[string]string{"command_id": m.ID}

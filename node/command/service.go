@@ -1,0 +1,162 @@
+// Package command sends the admin API's commands to devices. It claims a command's ID among the gateways, finds the
+// device, has package upstream publish there, and waits for the reply. It stores no command and never retries one that
+// a broker may have taken. DESIGN.md says what holds under faults.
+package command
+
+import (
+	"context"
+	"encoding/base64"
+	"sync"
+	"time"
+	"unicode/utf8"
+
+	"github.com/turnout-mqtt/turnout/api"
+	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/fleet"
+	"github.com/turnout-mqtt/turnout/node/upstream"
+	"github.com/turnout-mqtt/turnout/proxy/route"
+)
+
+// maxSearches is how many searches for devices run at a time. Commands that come meanwhile share the next one.
+const maxSearches = 2
+
+// Network reaches the gateways of the roster. *peer.Peer is one.
+type Network interface {
+	ID() fsm.GatewayID
+	Ask(ctx context.Context, id fsm.GatewayID, call string, request []byte) ([]byte, error)
+}
+
+// Options are what a Service is made of. All are needed.
+type Options struct {
+	Tables   *fsm.Tables
+	Channels *upstream.Commander
+	Keeper   *Keeper
+	Network  Network
+	Locate   func(context.Context, []fsm.DeviceKey) []fleet.Whereabouts
+	Explain  func(route.ExplainRequest) route.Explanation
+}
+
+// Service implements api.Commander and api.CommandPlanner. Any goroutine may use it.
+type Service struct {
+	o        Options
+	ids      *idClaims
+	searches *coalescer[fsm.DeviceKey, fleet.Whereabouts]
+
+	stop    context.CancelFunc // ends calls to other gateways
+	mu      sync.Mutex         // guards closed, and running.Add against Close
+	closed  bool
+	running sync.WaitGroup
+}
+
+// New returns a Service. The caller closes it.
+func New(o Options) *Service {
+	life, stop := context.WithCancel(context.Background())
+	s := &Service{o: o, stop: stop}
+	s.ids = &idClaims{
+		life: life, running: &s.running, network: o.Network, local: o.Keeper, links: map[fsm.GatewayID]*keeperLink{},
+		roster: func() []fsm.Gateway { return o.Tables.Topology().Gateways },
+	}
+	s.searches = &coalescer[fsm.DeviceKey, fleet.Whereabouts]{
+		running: &s.running, maxCalls: maxSearches, maxWeight: fleet.MaxLocateKeys,
+		call: func(keys []fsm.DeviceKey) []fleet.Whereabouts { return o.Locate(life, keys) },
+	}
+	return s
+}
+
+// Close waits for the commands on their way. Close the channels first to end them early.
+func (s *Service) Close() {
+	s.mu.Lock()
+	s.closed = true
+	s.mu.Unlock()
+	s.stop()
+	s.running.Wait()
+}
+
+// runIfOpen returns the result of work, for which Close waits.
+func (s *Service) runIfOpen(id string, work func() client.CommandResult) client.CommandResult {
+	s.mu.Lock()
+	open := !s.closed
+	if open {
+		s.running.Add(1)
+		defer s.running.Done()
+	}
+	s.mu.Unlock()
+	result := rejectCommand("the gateway is stopping")
+	if open {
+		result = work()
+	}
+	result.ID = id
+	return result
+}
+
+// Send implements api.Commander.
+func (s *Service) Send(ctx context.Context, to api.Target, cmd api.Command) client.CommandResult {
+	result := s.runIfOpen(cmd.ID, func() client.CommandResult {
+		return s.ids.sendOnce(ctx, to.Key, cmd, func() client.CommandResult {
+			result, reply := s.publishCommand(ctx, to, cmd)
+			if reply != nil {
+				awaitReply(ctx, reply, cmd.WaitReply, &result)
+			}
+			return result
+		})
+	})
+	if result.Cluster == "" {
+		result.Cluster = string(to.Cluster.Name)
+	}
+	return result
+}
+
+// PlanCommand implements api.CommandPlanner.
+func (s *Service) PlanCommand(to api.Target, cmd api.Command) client.CommandResult {
+	return s.runIfOpen(cmd.ID, func() client.CommandResult {
+		target := s.findDestination(to)
+		result := client.CommandResult{Outcome: client.OutcomePlanned}
+		if why := upstream.CheckCommand(target, convertCommand(cmd)); why != "" {
+			result = rejectCommand(why)
+		} else if target.Presence == upstream.Absent {
+			result = client.CommandResult{Outcome: client.OutcomeOffline, Detail: "the device is not connected"}
+		}
+		result.Cluster, result.Node = string(target.Cluster.Name), string(target.Node.Name)
+		return result
+	})
+}
+
+// publishCommand chooses the destination, and returns when the broker has answered.
+func (s *Service) publishCommand(
+	ctx context.Context, to api.Target, cmd api.Command,
+) (client.CommandResult, *upstream.PendingReply) {
+	target := s.findDestination(to)
+	d := s.o.Channels.Publish(ctx, target, convertCommand(cmd))
+	if target.Parts.ClientID == "" && target.Cluster.Spec.Channel.Kind == fsm.ChannelEMQX {
+		d.Result = upstream.WithoutProof(d.Result)
+	}
+	return client.CommandResult{
+		Outcome: string(d.Outcome), Detail: d.Detail, Cluster: string(target.Cluster.Name), Node: string(d.Node.Name),
+	}, d.Reply
+}
+
+func convertCommand(cmd api.Command) upstream.Command {
+	return upstream.Command{
+		ID: cmd.ID, Payload: cmd.Payload, QoS: new(cmd.QoS), ExpirySeconds: new(uint32(cmd.Expiry / time.Second)),
+		WantsReply: cmd.WaitReply > 0,
+	}
+}
+
+// awaitReply adds the reply to a result, or the reason why there is none.
+func awaitReply(ctx context.Context, reply *upstream.PendingReply, limit time.Duration, result *client.CommandResult) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	switch payload, err := reply.Wait(ctx); {
+	case err != nil:
+		result.NoReply = err.Error()
+	case utf8.Valid(payload):
+		result.Reply = &client.CommandReply{Payload: new(string(payload))}
+	default:
+		result.Reply = &client.CommandReply{PayloadBase64: new(base64.StdEncoding.EncodeToString(payload))}
+	}
+}
+
+func rejectCommand(why string) client.CommandResult {
+	return client.CommandResult{Outcome: client.OutcomeRejected, Detail: why}
+}
