@@ -24,6 +24,8 @@ VOLUME /var/lib/turnout
 EXPOSE 1883 8883 8083 8084 8080 7400 7401 7401/udp
 # Life, not readiness: what sends devices here asks /readyz. Where the API has TLS, set TURNOUT_URL and TURNOUT_CA_FILE.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 CMD ["/turnout", "health", "--timeout", "4s"]
+# With it, `serve --broker` and invites imply --container.
+ENV IN_TURNOUT_IMAGE=1
 ENTRYPOINT ["/turnout"]
 # Unless the admin API is configured, other hosts reach it with the token that the first start prints.
 CMD ["serve", "--container"]

@@ -57,6 +57,8 @@ type Options struct {
 	ClusterChecker ClusterChecker
 	// Adopter may be nil: then no cluster can be adopted.
 	Adopter Adopter
+	// Inviter may be nil: then there are no invites.
+	Inviter Inviter
 	// Rules may be nil: then no rule is found to be hidden, and a dry run counts no devices.
 	Rules Rules
 	// Moves may be nil: then there are none, and none can be started.
@@ -96,6 +98,7 @@ type API struct {
 	events        Events         // may be nil
 	series        Series         // may be nil
 	applications  Applications   // may be nil
+	inviter       Inviter        // may be nil
 	certificates  Certificates   // may be nil
 	checker       ClusterChecker // may be nil
 	adopter       Adopter        // may be nil
@@ -167,7 +170,7 @@ func New(o Options) (*API, error) {
 	}
 	a := &API{
 		config: o.Config, tables: o.Tables, proposer: o.Proposer, gateways: o.Gateways, router: o.Router, commander: o.Commander, sessions: o.Sessions, drainer: o.Drainer, remover: o.Remover,
-		fleetHealth: o.FleetHealth, ruleEffects: o.RuleEffects,
+		fleetHealth: o.FleetHealth, ruleEffects: o.RuleEffects, inviter: o.Inviter,
 		freshness: o.Freshness, snapshots: o.Snapshots, nodeFailures: o.NodeFailures, alarms: o.Alarms, connections: o.Connections, events: o.Events, stored: o.StoredSessions,
 		adopter:      o.Adopter,
 		applications: o.Applications,
@@ -218,6 +221,7 @@ func (a *API) routes() error {
 	a.registerAlarms()
 	a.registerFleetHealth()
 	a.registerCertificates()
+	a.registerInvites()
 	a.registerApplications()
 	a.registerDevices()
 	a.registerBulk()

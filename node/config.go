@@ -88,8 +88,8 @@ func DefaultConfig() Config {
 // EnvPrefix begins the name of every variable that sets a configuration key: TURNOUT_PEER__EXPECT=3 is peer.expect.
 const EnvPrefix = "TURNOUT_"
 
-// cliVariables share the prefix but speak to the command line client.
-var cliVariables = []string{"TURNOUT_URL", "TURNOUT_TOKEN_FILE", "TURNOUT_CA_FILE", "TURNOUT_CONFIG"}
+// cliVariables share the prefix but are no configuration keys.
+var cliVariables = []string{"TURNOUT_URL", "TURNOUT_TOKEN_FILE", "TURNOUT_CA_FILE", "TURNOUT_CONFIG", InviteVariable}
 
 // maxConfigBytes is the size of the largest configuration file.
 const maxConfigBytes = 1 << 20
@@ -125,6 +125,7 @@ func Load(path string, environ []string) (Config, error) {
 		}
 		c.Name = host
 	}
+	c.Peer.AutoTLS = c.Peer.AutoTLS || c.impliesAutoTLS(environ)
 	return c, c.Validate()
 }
 

@@ -40,6 +40,7 @@ type Options struct {
 	Gatherer   prometheus.Gatherer   // needed: what /metrics serves
 	Release    string                // version of the binary
 	Listen     listen.Func           // supplies all listening sockets except those of gossip; nil: bind new ones
+	Brokers    []string              // "host:port" of the nodes of the cluster "default"; may be empty
 }
 
 // Node is one gateway.
@@ -62,6 +63,8 @@ type Node struct {
 	registry  *registry.Registry
 	devices   entrance
 	identity  *identityAlarm
+	invites   *invites
+	brokers   brokerList
 	backups   *backups
 	expiry    *expiry
 	moves     *moves.Moves
@@ -110,15 +113,21 @@ func New(c Config, o Options) (*Node, error) {
 		return nil, fmt.Errorf("register metrics: %w", err)
 	}
 	part := func(name string) *slog.Logger { return o.Logger.With("part", name) }
+	if err := n.brokers.load(c.DataDir, o.Brokers); err != nil {
+		return nil, err
+	}
+	n.invites = newInvites(&c, n.tables, part("invites"))
+	calls[callInvite] = n.invites.answerCall
 	n.peer, err = peer.New(peer.Options{
 		Config: c.Peer, DataDir: c.DataDir, Name: c.Name, Zone: c.Zone, Release: o.Release, APIAddress: c.advertisedAPI(),
 		Tables: n.tables, Seed: fsm.Settings{Identity: c.Bootstrap.Identity, Unknown: *c.Bootstrap.policy()},
 		Streams: map[string]peer.StreamHandler{directory.StreamName: n.directory.ServeStream},
-		Calls:   calls, Listen: o.Listen, Logger: part("peer"), Registerer: o.Registerer,
+		Calls:   calls, Listen: o.Listen, Logger: part("peer"), Registerer: o.Registerer, Guests: n.invites.guests(),
 	})
 	if err != nil {
 		return nil, err
 	}
+	n.invites.peer = n.peer
 	n.fleet.TellAlarms(func() []peer.Alarm { return n.peer.Status().Alarms })
 	n.fleet.TellCertificates(n.certificates)
 	if n.expiry, err = newExpiry(n.tables, n.peer, part("expiry"), o.Registerer); err != nil {
@@ -194,6 +203,7 @@ func New(c Config, o Options) (*Node, error) {
 		Logger: part("api"), Audit: o.Logger.With("part", "audit"), Registerer: o.Registerer, Gatherer: o.Gatherer, Listen: o.Listen,
 		Adopter:        n.newAdopter(),
 		ClusterChecker: checker{upstream.NewChecker(guard)}, StoredSessions: storedSessions{commander: n.commander, tables: n.tables, fleet: n.fleet}, Rules: rules{n.tables}, Moves: n.moves,
+		Inviter: n.invites,
 		DataDir: c.DataDir, FleetHealth: n.fleet, RuleEffects: rules{n.tables},
 	})
 	if err != nil {
@@ -234,6 +244,8 @@ func (n *Node) Open(ctx context.Context) error {
 	n.wg.Go(func() { n.registry.Run(duties) })
 	n.wg.Go(func() { n.files.Run(duties, n.look, func() { n.judgeFiles(time.Now()) }) })
 	n.wg.Go(func() { n.watchPorts(duties) })
+	n.wg.Go(func() { n.applyBrokers(duties) })
+	n.wg.Go(func() { n.invites.keepRenewed(duties) })
 	if n.config.Backup.Dir != "" {
 		n.wg.Go(func() { n.peer.RunWhileLeader(duties, n.backups.run) })
 	}

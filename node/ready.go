@@ -2,6 +2,9 @@ package node
 
 import "github.com/turnout-mqtt/turnout/node/peer"
 
+// Ready reports whether the gateway should get devices, as /readyz does.
+func (n *Node) Ready() bool { return len(n.ready()) == 0 }
+
 // ready returns why the gateway should get no devices, nothing when it should.
 func (n *Node) ready() []string {
 	var why []string
@@ -32,6 +35,8 @@ func (n *Node) ready() []string {
 	case !status.Ready:
 		// A write with wait=all waits for the registered gateways, so an unregistered one must not get devices.
 		why = append(why, "this gateway is still registering with its cluster")
+	case n.brokers.pending.Load():
+		why = append(why, "the tables do not have the brokers of --broker yet")
 	}
 	return why
 }

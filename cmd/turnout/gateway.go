@@ -12,7 +12,8 @@ import (
 )
 
 func (a *app) gatewayCommand() *cobra.Command {
-	return group("gateway", "The gateways of this cluster", a.gatewayList(), a.gatewayCertificates(), a.gatewayDrain(), a.gatewayRemove(), a.gatewayInitTLS(), a.gatewayRecover())
+	return group("gateway", "The gateways of this cluster", a.gatewayList(), a.gatewayCertificates(),
+		a.gatewayInvite(), a.gatewayDrain(), a.gatewayRemove(), a.gatewayInitTLS(), a.gatewayRecover())
 }
 
 func (a *app) gatewayList() *cobra.Command {

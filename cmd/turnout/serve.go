@@ -34,22 +34,27 @@ func (a *app) serveCommand() *cobra.Command {
 sessions at shutdown.close_rate, and exits. A second signal stops it at once. SIGHUP makes it read certificates, keys and tokens again.
 
 Flags override the environment, and the environment overrides the file. Every key of the file has a variable: for peer.expect it is
-TURNOUT_PEER__EXPECT. Without --config, the gateway reads the file in TURNOUT_CONFIG.`,
+TURNOUT_PEER__EXPECT. Without --config, the gateway reads the file in TURNOUT_CONFIG.
+
+With --broker, no file is needed: the brokers become the nodes of the cluster "default", which takes all devices.`,
+		Example: `  turnout serve --broker 127.0.0.1:1883 --listen :1884
+  turnout serve --broker 10.0.0.9:1883 --auto-tls --peer 10.0.0.1:7400   # the first of several gateways
+  turnout serve --invite-file invite                                     # each further one`,
 		Args: cobra.NoArgs,
 	}
 	load := a.configFlags(c)
 	container := c.Flags().Bool("container", false, "unless the admin API is configured, open it to other hosts and protect it with a token that is created at the first start")
+	brokerFlags := c.Flags().StringSlice("broker", nil, "`ADDRESS` of a broker for the devices; may be repeated")
 	c.RunE = a.verb(func(ctx context.Context, _ []string) error {
-		cfg, err := load()
+		brokers, err := parseBrokers(*brokerFlags)
 		if err != nil {
 			return err
 		}
-		if *container {
-			if err := a.prepareContainer(&cfg, configuresAPI(c, a.environ)); err != nil {
-				return err
-			}
+		cfg, err := a.configureServe(ctx, c, load, brokers, *container)
+		if err != nil {
+			return err
 		}
-		return a.serve(ctx, cfg)
+		return a.serve(ctx, cfg, brokers)
 	})
 	return c
 }
@@ -57,6 +62,8 @@ TURNOUT_PEER__EXPECT. Without --config, the gateway reads the file in TURNOUT_CO
 // keyFlags are the configuration keys common enough to have a flag.
 type keyFlags struct {
 	file, name, dataDir, api, peer, logLevel string
+	listen, inviteFile                       string
+	autoTLS                                  bool
 	join                                     []string
 	expect                                   int
 }
@@ -72,6 +79,9 @@ func (a *app) configFlags(c *cobra.Command) (load func() (node.Config, error)) {
 	f.StringVar(&k.peer, "peer", "", "`ADDRESS` for the other gateways, host:port (peer.address)")
 	f.StringSliceVar(&k.join, "join", nil, "gossip `ADDRESS` of a gateway to join; may be repeated (peer.join)")
 	f.IntVar(&k.expect, "expect", 0, "`NUMBER` of gateways that start a new cluster together (peer.expect)")
+	f.StringVar(&k.listen, "listen", "", "`ADDRESS` for devices, host:port or :port, plain MQTT (replaces listeners)")
+	f.BoolVar(&k.autoTLS, "auto-tls", false, "create an authority, so that gateways can be invited (peer.auto_tls)")
+	f.StringVar(&k.inviteFile, "invite-file", "", "`FILE` with an invite, or use TURNOUT_INVITE (peer.invite_file)")
 	f.StringVar(&k.logLevel, "log-level", "", "`LEVEL`: debug, info, warn or error (log.level)")
 	return func() (node.Config, error) { return node.Load(k.file, overlay(a.environ, k.assignments(f.Changed))) }
 }
@@ -86,7 +96,7 @@ func (k *keyFlags) assignments(changed func(string) bool) []string {
 		}
 		text, err := json.Marshal(value)
 		if err != nil {
-			panic("a string, a list of strings or a number has a JSON form")
+			panic("the value of every flag has a JSON form")
 		}
 		out = append(out, node.EnvPrefix+key+"="+string(text))
 	}
@@ -96,6 +106,9 @@ func (k *keyFlags) assignments(changed func(string) bool) []string {
 	set("peer", "PEER__ADDRESS", k.peer)
 	set("join", "PEER__JOIN", k.join)
 	set("expect", "PEER__EXPECT", k.expect)
+	set("listen", "LISTENERS", []map[string]string{{"name": "mqtt", "address": k.listen}})
+	set("auto-tls", "PEER__AUTO_TLS", k.autoTLS)
+	set("invite-file", "PEER__INVITE_FILE", k.inviteFile)
 	set("log-level", "LOG__LEVEL", k.logLevel)
 	return out
 }
@@ -116,7 +129,7 @@ func overlay(environ, assignments []string) []string {
 }
 
 // serve runs a gateway until a signal, a drain, the end of ctx or a start that does not succeed. It returns nil after a graceful stop.
-func (a *app) serve(ctx context.Context, cfg node.Config) error {
+func (a *app) serve(ctx context.Context, cfg node.Config, brokers []string) error {
 	signals, unnotify := a.signals()
 	defer unnotify()
 	log := cfg.Log.Logger(a.stderr)
@@ -124,7 +137,9 @@ func (a *app) serve(ctx context.Context, cfg node.Config) error {
 	if err != nil {
 		return err
 	}
-	n, err := node.New(cfg, node.Options{Logger: log, Registerer: registry, Gatherer: registry, Release: a.release})
+	n, err := node.New(cfg, node.Options{
+		Logger: log, Registerer: registry, Gatherer: registry, Release: a.release, Brokers: brokers,
+	})
 	if err != nil {
 		return err
 	}
@@ -139,6 +154,7 @@ func (a *app) serve(ctx context.Context, cfg node.Config) error {
 	opened := make(chan error, 1)
 	go func() { opened <- n.Open(openCtx) }()
 	serving := false
+	var checkReady <-chan time.Time
 	stop := closing{limit: cfg.Shutdown.Timeout + killSlack}
 	for {
 		select {
@@ -151,6 +167,13 @@ func (a *app) serve(ctx context.Context, cfg node.Config) error {
 			}
 			serving, opened = true, nil
 			fmt.Fprintln(a.stdout, banner(cfg.Name, n.Addresses()))
+			checkReady = time.Tick(readyPoll)
+			continue
+		case <-checkReady:
+			if n.Ready() {
+				checkReady = nil
+				fmt.Fprintln(a.stdout, readyText(&cfg, n.Addresses().API))
+			}
 			continue
 		case sig := <-signals:
 			if sig == syscall.SIGHUP {

@@ -62,6 +62,9 @@ func (p *Peer) AskAll(ctx context.Context, name string, request []byte) []Reply 
 	return replies
 }
 
+// Guests serves clients of the peer port that come for a certificate.
+type Guests = link.Guests
+
 // StreamHandler serves a stream that another gateway of the cluster opened.
 type StreamHandler = link.StreamHandler
 

@@ -32,6 +32,10 @@ type Config struct {
 	Join []string `yaml:"join"`
 	// Expect is how many empty gateways make a new cluster: 1, 3 or 5. It means nothing once there is data.
 	Expect int `yaml:"expect"`
+	// AutoTLS has Turnout issue the certificate and the gossip key. The caller of New replaces it by their files.
+	AutoTLS bool `yaml:"auto_tls"`
+	// InviteFile holds the invite with which AutoTLS gets them from another gateway.
+	InviteFile string `yaml:"invite_file"`
 	// Insecure lets the port be reachable from other hosts without TLS and gossip keys.
 	Insecure bool `yaml:"insecure"`
 }
@@ -85,6 +89,9 @@ func (c *Config) Validate() error {
 	if c.TLS.Enabled() && (c.TLS.CertFile == "" || c.TLS.KeyFile == "" || c.TLS.CAFile == "") {
 		bad("tls", "needs cert_file, key_file and ca_file")
 	}
+	if c.AutoTLS && (c.TLS.Enabled() || c.GossipKeysFile != "") {
+		bad("auto_tls", "automatic certificates and invites cannot be combined with peer.tls or peer.gossip_keys_file")
+	}
 	if len(errs) > 0 {
 		return errors.Join(errs...)
 	}
@@ -99,10 +106,10 @@ func (c *Config) Validate() error {
 	if len(c.Advertise) > wire.MaxAddress {
 		bad("advertise", "must be at most %d bytes", wire.MaxAddress)
 	}
-	if !c.Insecure {
+	if !c.Insecure && !c.AutoTLS {
 		if !loopback(c.Address) && !c.TLS.Enabled() {
 			bad("tls", "the peer port at %q is reachable from other hosts without TLS: write tls: {cert_file: ..., key_file: ..., "+
-				"ca_file: ...}, or insecure: true to do without", c.Address)
+				"ca_file: ...}, auto_tls: true (--auto-tls), or insecure: true to do without", c.Address)
 		}
 		if !loopback(c.GossipAddress) && c.GossipKeysFile == "" {
 			bad("gossip_keys_file", "gossip at %q is reachable from other hosts without a key: write gossip_keys_file: <path>, "+

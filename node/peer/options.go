@@ -28,6 +28,7 @@ type Options struct {
 	Calls map[string]Call
 	// Streams serve the connections that other gateways open with OpenStream, named like Calls.
 	Streams map[string]StreamHandler
+	Guests  *Guests // nil: every client needs a certificate
 	Timing  Timing
 	// Now is the wall clock by which certificates are judged and clocks compared, nil for time.Now. Raft and every timer go by the
 	// monotonic clock whatever it says.

@@ -56,6 +56,8 @@ func New(o Options) (*Peer, error) {
 	switch {
 	case o.DataDir == "":
 		return nil, errors.New("data_dir: must not be empty")
+	case o.Config.AutoTLS: // Validate lets it pass without TLS
+		return nil, errors.New("peer.auto_tls: the certificate was not prepared")
 	case o.Tables == nil:
 		return nil, errors.New("tables: must not be nil")
 	}
@@ -264,7 +266,7 @@ func (p *Peer) newLink(listener net.Listener) *link.Link {
 			TLS: p.files.certificates.Client, Identify: p.checkCertificate, TLSFailed: p.clocks.noteTLS, Via: p.via,
 		},
 		ServerTLS: p.files.certificates.Server, Trusts: p.files.certificates.Trusts, Calls: p.opts.Calls, Logger: p.logger,
-		Streams: p.opts.Streams,
+		Streams: p.opts.Streams, Guests: p.opts.Guests,
 		Refused: func(r link.Refusal) { p.metrics.refused.WithLabelValues(r.String()).Inc() },
 	})
 }

@@ -245,19 +245,9 @@ func (ca *issuer) issue(label string, o InitOptions) (cert, key []byte, err erro
 		return nil, nil, fmt.Errorf("make key: %w", err)
 	}
 	now := o.Now()
-	end := now.AddDate(0, 0, o.Days)
-	if end.After(ca.cert.NotAfter) {
-		end = ca.cert.NotAfter
-	}
-	template := &x509.Certificate{
-		SerialNumber: serialNumber(), Subject: pkix.Name{CommonName: label},
-		NotBefore: now.Add(-backdated), NotAfter: end,
-		DNSNames: []string{RoleName, label + "." + RoleName},
-		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, ca.cert, private.Public(), ca.key)
+	der, err := ca.Sign(pkix.Name{CommonName: label}, DNSNames(label), private.Public(), now, now.AddDate(0, 0, o.Days))
 	if err != nil {
-		return nil, nil, fmt.Errorf("sign certificate: %w", err)
+		return nil, nil, err
 	}
 	key, err = encodeKey(private)
 	return encodeCertificate(der), key, err

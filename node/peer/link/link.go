@@ -32,6 +32,8 @@ type Config struct {
 	Calls map[string]NamedCall
 	// Streams are the named streams that this gateway serves.
 	Streams map[string]StreamHandler
+	// Guests may be nil. It has no effect without TLS.
+	Guests *Guests
 	// Refused is told of every connection that the port refused.
 	Refused func(Refusal)
 	Logger  *slog.Logger
@@ -53,6 +55,7 @@ func New(listener net.Listener, c Config) *Link {
 	l.port = newPort(listener)
 	l.port.tls, l.port.trusts, l.port.tlsFailed = c.ServerTLS, c.Trusts, c.TLSFailed
 	l.port.timeout, l.port.admit, l.port.refused, l.port.logger = c.Timeout, l.admit, c.Refused, c.Logger
+	l.port.guests = c.Guests
 	l.handleNamed()
 	l.server.mux.HandleFunc("GET "+pathStream+"{name}", l.acceptStream)
 	return l

@@ -38,6 +38,7 @@ type port struct {
 	tlsFailed func(error)
 	// trusts reports whether the present authorities vouch for a chain of certificates, whether or not it has expired.
 	trusts  func([]*x509.Certificate) bool
+	guests  *Guests // may be nil
 	logger  *slog.Logger
 	repeats liblog.Repeats
 
@@ -215,16 +216,17 @@ func (p *port) introduce(c *peerConn) {
 		return
 	}
 	c.Conn.SetDeadline(time.Time{})
-	if !l.give(c) {
+	if l == nil || !l.give(c) {
 		c.Close()
 	}
 }
 
-// handshake returns the listener that gets the connection.
+// handshake returns the listener that gets the connection, nil for a guest that was served.
 func (p *port) handshake(c *peerConn, deadline time.Time) (*connListener, Refusal) {
 	var certificate *x509.Certificate
 	if config := p.tls(); config != nil {
-		tc := tls.Server(c.Conn, config)
+		isGuest := false
+		tc := tls.Server(c.Conn, p.guests.extendConfig(config, &isGuest))
 		ctx, cancel := context.WithDeadline(context.Background(), deadline)
 		err := tc.HandshakeContext(ctx)
 		cancel()
@@ -234,6 +236,10 @@ func (p *port) handshake(c *peerConn, deadline time.Time) (*connListener, Refusa
 				p.tlsFailed(err)
 			}
 			return nil, orTimeout(err, RefusedTLS)
+		}
+		if isGuest {
+			p.guests.Serve(tc)
+			return nil, Accepted
 		}
 		chain := tc.ConnectionState().PeerCertificates // verified, so there is one
 		p.mu.Lock()

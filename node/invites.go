@@ -1,0 +1,139 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/invite"
+	"github.com/turnout-mqtt/turnout/node/peer"
+)
+
+const (
+	callInvite = "invite"
+	// The delay between attempts to renew doubles from the first to the last.
+	firstRenewDelay = time.Second
+	lastRenewDelay  = time.Hour
+)
+
+// invites connects package invite with the peer and the admin API.
+type invites struct {
+	dir       invite.Dir        // empty without peer.auto_tls
+	authority *invite.Authority // nil unless this gateway has its key
+	name      string
+	tables    *fsm.Tables
+	peer      *peer.Peer // set before the peer opens
+	log       *slog.Logger
+}
+
+func newInvites(c *Config, tables *fsm.Tables, log *slog.Logger) *invites {
+	v := &invites{name: c.Name, tables: tables, log: log}
+	if dir := invite.DirIn(c.DataDir); c.Peer.TLS == dir.Files() {
+		v.dir = dir
+		var err error
+		v.authority, err = dir.OpenAuthority(v.describeCluster, time.Now, log)
+		if err == nil {
+			log.Info("this gateway holds the cluster's authority", "dir", dir)
+		} else if !errors.Is(err, fs.ErrNotExist) { // devices do not depend on it
+			log.Error("the authority is unusable, so invites and renewals fail", "error", err)
+		}
+	}
+	return v
+}
+
+// guests returns the authority's service on the peer port, nil on the other gateways.
+func (v *invites) guests() *peer.Guests {
+	if v.authority == nil {
+		return nil
+	}
+	return &peer.Guests{ServerName: invite.ServerName, TLS: v.authority.TLSConfig(), Serve: v.authority.Serve}
+}
+
+// describeCluster lists this gateway first, even before the roster has it.
+func (v *invites) describeCluster() invite.Cluster {
+	c := invite.Cluster{
+		ID: v.peer.ClusterID(), PeerAddress: v.peer.Addr(), GossipAddress: v.peer.GossipAddr(),
+		Members: []invite.Member{{ID: v.peer.ID(), Name: v.name, Alive: true}},
+	}
+	for _, g := range v.tables.Topology().Gateways {
+		if g.ID != v.peer.ID() {
+			c.Members = append(c.Members, invite.Member{ID: g.ID, Name: g.Name, Alive: v.peer.Alive(g.ID)})
+		}
+	}
+	return c
+}
+
+// CreateInvite implements api.Inviter. It asks the running gateways in turn until one has the authority.
+func (v *invites) CreateInvite(ctx context.Context, ttl time.Duration) (out client.Invite, err error) {
+	if v.dir == "" {
+		return out, fsm.NewError(fsm.CodeConflict, "", "this gateway does not issue certificates: restart it with "+
+			"--auto-tls --peer HOST:7400, or, if it has your own certificate, add gateways with --join")
+	}
+	for _, m := range v.describeCluster().Members {
+		if !m.Alive {
+			continue
+		}
+		body, err := v.peer.Ask(ctx, m.ID, callInvite, []byte(ttl.String()))
+		if err == nil {
+			err = json.Unmarshal(body, &out)
+			return out, err
+		}
+		if code := fsm.CodeOf(err); code == fsm.CodeConflict || code == fsm.CodeInvalid || code == fsm.CodeNoLeader {
+			return out, err // the authority's own refusal
+		}
+	}
+	return out, fsm.NewError(fsm.CodeConflict, "",
+		"no gateway with the authority's key answers: start it, or replace the authority as docs/invites.md describes")
+}
+
+// answerCall answers callInvite.
+func (v *invites) answerCall(_ context.Context, request []byte) ([]byte, error) {
+	if v.authority == nil {
+		return nil, fsm.NewError(fsm.CodeNotFound, "", "this gateway does not have the authority's key")
+	}
+	ttl, err := time.ParseDuration(string(request))
+	if err != nil {
+		return nil, fmt.Errorf("parse request: %w", err)
+	}
+	token, expires, err := v.authority.CreateInvite(ttl)
+	var refused *fsm.Error
+	if errors.As(err, &refused) {
+		return nil, refused
+	} else if err != nil {
+		return nil, fsm.NewError(fsm.CodeConflict, "", "gateway %s cannot store the invite: %v", v.name, err)
+	}
+	return json.Marshal(client.Invite{Token: token, ExpiresAt: expires, Gateway: v.name, PeerAddress: v.peer.Addr()})
+}
+
+// keepRenewed renews this gateway's certificate until ctx ends.
+func (v *invites) keepRenewed(ctx context.Context) {
+	if v.dir == "" {
+		return
+	}
+	for delay := firstRenewDelay; ; delay = min(2*delay, lastRenewDelay) {
+		addresses := []string{v.peer.Addr()}
+		for _, g := range v.tables.Topology().Gateways {
+			if g.ID != v.peer.ID() {
+				addresses = append(addresses, g.PeerAddress)
+			}
+		}
+		renewed, err := v.dir.Renew(ctx, addresses, time.Now())
+		if renewed {
+			err = v.peer.Reload()
+		}
+		if err != nil && ctx.Err() == nil {
+			v.log.Warn("peer certificate not renewed", "until", v.peer.CertificateEnd(), "error", err)
+		}
+		select {
+		case <-time.After(delay):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
