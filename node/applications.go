@@ -12,6 +12,7 @@ func (n *Node) connectRouter(strays *locate.Strays) {
 	n.gateway.SessionTable().NoteAdopted = strays.NoteSession
 	n.router = locate.NewRouter(locate.Options{
 		Tables: n.tables, Strays: strays, Network: n.peer, LocateAt: n.fleet.LocateAt, Explain: n.gateway.Explain,
+		Fence: n.fence,
 	})
 }
 

@@ -19,11 +19,13 @@ import (
 	"github.com/turnout-mqtt/turnout/node/directory"
 	"github.com/turnout-mqtt/turnout/node/filewatch"
 	"github.com/turnout-mqtt/turnout/node/fleet"
+	"github.com/turnout-mqtt/turnout/node/ledger"
 	"github.com/turnout-mqtt/turnout/node/locate"
 	"github.com/turnout-mqtt/turnout/node/moves"
 	"github.com/turnout-mqtt/turnout/node/outage"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/registry"
+	"github.com/turnout-mqtt/turnout/node/retained"
 	"github.com/turnout-mqtt/turnout/node/upstream"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 	"github.com/turnout-mqtt/turnout/node/webhook"
@@ -68,6 +70,9 @@ type Node struct {
 	backups   *backups
 	expiry    *expiry
 	moves     *moves.Moves
+	fence     *ledger.Fence
+	ledger    *ledger.Ledger
+	retained  *retained.Store
 	files     *filewatch.Watcher
 	look      time.Duration // between two looks at the files
 
@@ -108,6 +113,8 @@ func New(c Config, o Options) (*Node, error) {
 	maps.Copy(calls, n.applications.Calls())
 	keeper := command.NewKeeper()
 	calls[command.KeeperCall] = keeper.Answer
+	n.fence = ledger.NewFence(n.tables)
+	calls[ledger.CallName] = n.fence.Answer
 	var err error
 	if n.identity, err = newIdentityAlarm(o.Registerer); err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
@@ -164,6 +171,7 @@ func New(c Config, o Options) (*Node, error) {
 	}); err != nil {
 		return nil, err
 	}
+	n.buildLedger(o)
 	n.gateway, err = proxy.New(c.Config, proxy.Options{
 		Tables: n.tables, Proposer: n.peer, MayPlace: n.peer.MayPlace, CaughtUp: n.peer.CaughtUp, Logger: part("proxy"), Registerer: o.Registerer,
 		Notes: func(batch []connlog.Entry, lost int) {
@@ -171,6 +179,7 @@ func New(c Config, o Options) (*Node, error) {
 			n.webhook.NoteConnections(batch, lost)
 		},
 		Registry:   n.registry,
+		Ledger:     n.ledger,
 		Elsewhere:  n.webhook.Elsewhere(),
 		Listen:     o.Listen,
 		Everywhere: func(ctx context.Context) { _, _ = n.peer.WaitAll(ctx, n.tables.Index()) }, // a gateway that lags is not waited for again
@@ -194,7 +203,7 @@ func New(c Config, o Options) (*Node, error) {
 	n.connectOverview()
 	n.commands = command.New(command.Options{
 		Tables: n.tables, Channels: n.commander, Keeper: keeper, Network: n.peer, Locate: n.fleet.LocateMany,
-		Explain: n.gateway.Explain,
+		Explain: n.gateway.Explain, Fence: n.fence,
 	})
 	n.api, err = api.New(api.Options{
 		Applications: &n.applications,

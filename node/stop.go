@@ -49,6 +49,8 @@ func (n *Node) Close(ctx context.Context) error {
 			n.awaitDuties(ctx)
 		}
 		n.registry.Close()
+		n.ledger.Close()
+		n.retained.Close()
 		n.commander.Close()
 		n.commands.Close()
 		n.closed = errors.Join(append(errs, n.peer.Close())...)

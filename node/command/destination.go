@@ -71,6 +71,18 @@ func followConnection(topo *fsm.Topology, t *upstream.Target, sessions []fleet.L
 	}
 }
 
+// followSession changes the target to the place of a carried session, if that is elsewhere. The message waits there
+// until the device fetches it. at may be zero.
+func followSession(topo *fsm.Topology, t *upstream.Target, at fsm.Place) {
+	cluster, node := topo.ResolvePlace(at)
+	if cluster != nil && !topo.SharesSessions(at, fsm.Place{Cluster: t.Cluster.ID, Node: t.Node.ID}) {
+		t.Cluster, t.Node = cluster, node
+		if t.Presence == upstream.Connected {
+			t.Presence = upstream.PresenceUnknown
+		}
+	}
+}
+
 // followRoute changes the target to the node that the device would connect to first, at home or on the standby.
 func (s *Service) followRoute(topo *fsm.Topology, t *upstream.Target) {
 	e, cluster := s.o.Explain(route.ExplainRequest{Key: t.Key}), t.Cluster

@@ -14,6 +14,7 @@ import (
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/fleet"
+	"github.com/turnout-mqtt/turnout/node/ledger"
 	"github.com/turnout-mqtt/turnout/node/upstream"
 	"github.com/turnout-mqtt/turnout/proxy/route"
 )
@@ -29,6 +30,7 @@ type Network interface {
 
 // Options are what a Service is made of. All are needed.
 type Options struct {
+	Fence    *ledger.Fence // may be nil
 	Tables   *fsm.Tables
 	Channels *upstream.Commander
 	Keeper   *Keeper
@@ -111,6 +113,9 @@ func (s *Service) Send(ctx context.Context, to api.Target, cmd api.Command) clie
 func (s *Service) PlanCommand(to api.Target, cmd api.Command) client.CommandResult {
 	return s.runIfOpen(cmd.ID, func() client.CommandResult {
 		target := s.findDestination(to)
+		if at, carried := s.o.Tables.SessionPlace(to.Key, false); carried {
+			followSession(s.o.Tables.Topology(), &target, at)
+		}
 		result := client.CommandResult{Outcome: client.OutcomePlanned}
 		if why := upstream.CheckCommand(target, convertCommand(cmd)); why != "" {
 			result = rejectCommand(why)
@@ -127,6 +132,12 @@ func (s *Service) publishCommand(
 	ctx context.Context, to api.Target, cmd api.Command,
 ) (client.CommandResult, *upstream.PendingReply) {
 	target := s.findDestination(to)
+	at, done, err := s.o.Fence.BeginPublish(ctx, to.Key, false)
+	if err != nil {
+		return rejectCommand(err.Error()), nil
+	}
+	defer done()
+	followSession(s.o.Tables.Topology(), &target, at)
 	d := s.o.Channels.Publish(ctx, target, convertCommand(cmd))
 	if target.Parts.ClientID == "" && target.Cluster.Spec.Channel.Kind == fsm.ChannelEMQX {
 		d.Result = upstream.WithoutProof(d.Result)

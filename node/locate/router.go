@@ -11,6 +11,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/fleet"
+	"github.com/turnout-mqtt/turnout/node/ledger"
 	"github.com/turnout-mqtt/turnout/proxy/route"
 )
 
@@ -35,6 +36,7 @@ type Options struct {
 	LocateAt func(context.Context, fsm.DeviceKey, []fsm.GatewayID) (at []fleet.Location, complete bool)
 	// Explain says where a device would connect now.
 	Explain func(route.ExplainRequest) route.Explanation
+	Fence   *ledger.Fence // may be nil
 }
 
 // Router routes the messages of applications. Any goroutine may call its methods.
@@ -78,13 +80,35 @@ func (r *Router) Route(
 	ctx context.Context, topic string, retain bool, clusters []fsm.ClusterName,
 ) (legs []fsm.Leg, done func(), err error) {
 	for {
-		if _, legs, err = r.findLegs(ctx, topic); err == nil {
-			legs, err = r.keepListed(legs, clusters)
+		if legs, done, err = r.followSession(ctx, topic, retain); err == nil {
+			if legs, err = r.keepListed(legs, clusters); err == nil {
+				return legs, done, nil
+			}
+		}
+		if done != nil {
+			done()
 		}
 		if !errors.Is(err, fsm.ErrPlaceUncertain) || !pause(ctx, retryPause) {
 			return legs, nil, err
 		}
 	}
+}
+
+// followSession is findLegs, except that a carried session decides while it is not where its device is. The tables
+// know its place also if a gateway is silent. done may be nil, and may come with an error.
+func (r *Router) followSession(ctx context.Context, topic string, retain bool) (_ []fsm.Leg, done func(), _ error) {
+	key, legs, err := r.findLegs(ctx, topic)
+	if key == "" || err != nil && !errors.Is(err, fsm.ErrPlaceUncertain) {
+		return legs, nil, err
+	}
+	at, done, held := r.Fence.BeginPublish(ctx, key, retain)
+	if held != nil {
+		return nil, nil, held
+	}
+	if c := r.Tables.Topology().ClusterByID(at.Cluster); c != nil && !slices.Contains(legs, c.LegOf(at.Node)) {
+		return []fsm.Leg{c.LegOf(at.Node)}, done, nil
+	}
+	return legs, done, err
 }
 
 func (r *Router) keepListed(legs []fsm.Leg, clusters []fsm.ClusterName) ([]fsm.Leg, error) {

@@ -59,6 +59,7 @@ export async function open(page, { cluster: name }) {
       ['To the nodes', s.tls ? 'TLS' : 'plain TCP'], ['Client certificate', s.tls?.cert],
       ['Commands', s.channel?.kind ? `over ${s.channel.kind === 'mqtt' ? 'MQTT' : 'the management API'}, topic ${s.channel.topic}` : 'none'],
       ['Devices', count(cluster.devices, 'record') + (s.max_devices ? ` of at most ${number(s.max_devices)}` : '')],
+      ['Sessions', s.carry_sessions ? 'follow devices that leave' : null],
       ['Connects', s.connects_per_second ? `at most ${number(s.connects_per_second)} a second` : null], ['Weight', number(s.weight ?? 1)], ['Standby', s.standby && h('a', { href: at`/clusters/${s.standby}` }, s.standby)],
     ]))
   }
@@ -94,8 +95,9 @@ export async function open(page, { cluster: name }) {
   function remove() {
     ask({
       title: `Remove ${name}`, text: 'The brokers go on, but the gateways send them no more devices. A cluster that devices belong to cannot be removed: move them first.', action: 'Remove', kind: 'danger',
-      async submit() {
-        await call('DELETE', here)
+      fields: [{ name: 'force', type: 'checkbox', label: 'Also if sessions wait there: their messages are lost' }],
+      async submit({ force }) {
+        await call('DELETE', here, { query: force ? { force } : {} })
         notice(`${name} is removed`)
         go(at`/clusters`)
       },

@@ -24,7 +24,7 @@ export function askCluster(old, others, done) {
         cert: v.cert || undefined, key: v.key || undefined } : undefined,
       ...old ? Object.fromEntries(numbers.map(({ name }) => [name, v[name] === '' ? undefined : v[name]])) : {},
       sharing: v.sharing || undefined,
-      ...old ? { standby: v.standby || undefined } : {},
+      ...old ? { standby: v.standby || undefined, carry_sessions: v.carry_sessions } : {},
     }
   }
   const name = v => old?.name || v.name
@@ -57,6 +57,8 @@ export function askCluster(old, others, done) {
         placeholder: 'file:/etc/turnout/gateway.key', required: true },
       ...old ? numbers.map(n => ({ ...n, type: 'number', value: was[n.name] })) : [],
       old ? { name: 'standby', label: 'Standby, if no node answers', type: 'select', options: [{ value: '', label: 'none' }, ...others.filter(n => n !== old.name)], value: was.standby || '' } : null,
+      old ? { name: 'carry_sessions', label: 'Sessions follow devices that leave', type: 'checkbox',
+        value: Boolean(was.carry_sessions), hint: 'Subscriptions, queued messages and retained messages' } : null,
     ].filter(Boolean),
     async check(v) {
       recognised = ''

@@ -10,7 +10,8 @@ export async function open(page, { move: id }) {
   const here = url`/v1/moves/${id}`
   const first = await page.get(here)
   const state = h('div', { class: 'summary' }), progress = h('div'), actions = h('div', { class: 'actions' }), numbers = h('div'), missing = h('div')
-  page.element.append(head(title(first), { note: h('a', { href: at`/moves` }, 'All moves') }), state, progress, actions, section('Devices', numbers), missing)
+  const sessions = h('div')
+  page.element.append(head(title(first), { note: h('a', { href: at`/moves` }, 'All moves') }), state, progress, actions, section('Devices', numbers), sessions, missing)
 
   async function load() {
     const m = await page.get(here), p = m.progress
@@ -25,6 +26,7 @@ export async function open(page, { move: id }) {
       ['Skipped', p.skipped ? `${number(p.skipped)}, because somebody changed them meanwhile` : null], ['Returned', p.reverted ? number(p.reverted) : null],
       ['Rate', `${number(m.rate || 100)} a second`], ['Only at', m.window && `${m.window} UTC`], ['Started', time(m.started)], ['Ended', m.ended && time(m.ended)], ['By', m.by],
     ]))
+    replace(sessions, m.sessions ? showSessions(m.sessions) : null)
     replace(missing, late.items.length ? section('Not arrived', table('Devices that have not arrived', [
       { name: 'Device', cell: d => deviceLink(d.key) }, { name: 'Why', kind: 'text', cell: d => d.last || 'it did not connect again' },
     ], late.items), late.more ? h('p', { class: 'muted' }, 'There are more.') : null) : null)
@@ -54,4 +56,19 @@ export async function open(page, { move: id }) {
   }
 
   await page.every(1.5, load)
+}
+
+/**
+ * showSessions says what became of the sessions and retained messages of the devices.
+ * @param {{carried: number, waiting: number, not_carried: number,
+ *   reasons?: {about: string, detail: string, devices: number}[]}} counts
+ */
+function showSessions({ carried, waiting, not_carried: notCarried, reasons }) {
+  const about = { waiting: 'Waiting', not_carried: 'Not carried', retained: 'Retained messages' }
+  return section('Sessions',
+    facts([['Carried', number(carried)], ['Waiting', number(waiting)], ['Not carried', number(notCarried)]]),
+    reasons ? table('Reasons', [
+      { name: 'About', cell: r => about[r.about] }, { name: 'Devices', kind: 'number', cell: r => number(r.devices) },
+      { name: 'Why', kind: 'text', cell: r => r.detail },
+    ], reasons) : null)
 }

@@ -1,0 +1,22 @@
+package node
+
+import (
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/ledger"
+	"github.com/turnout-mqtt/turnout/node/retained"
+	"github.com/turnout-mqtt/turnout/proxy"
+)
+
+// buildLedger makes the parts that carry sessions. It needs the peer and the commander.
+func (n *Node) buildLedger(o Options) {
+	n.retained = retained.NewStore(n.tables, n.commander.DialChannel)
+	n.ledger = ledger.New(ledger.Options{
+		Tables: n.tables, Peer: n.peer, Retained: n.retained, Lister: n.commander.SubscriptionLister,
+		Connected: n.hasSessionAt, Logger: o.Logger.With("part", "carry"), Registerer: o.Registerer,
+	})
+}
+
+func (n *Node) hasSessionAt(key fsm.DeviceKey, at fsm.Place) bool {
+	sessions, _ := n.gateway.ListSessions(proxy.SessionFilter{Key: key, Cluster: at.Cluster, Node: at.Node}, 0, 1)
+	return len(sessions) > 0
+}

@@ -1,0 +1,92 @@
+package ledger
+
+import (
+	"testing"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+const down = time.Hour
+
+func TestRetainedFollowMoveAndRevert(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.publish(values{"same": "1", "changed": "1", "deleted": "1"})
+		w.store(east, values{"same": "foreign", "prepared": "1"})
+		w.arrive(east)
+		w.wantRetained(fsm.RetainedConflict, values{"same": "1", "changed": "1", "deleted": "1", "prepared": "1"})
+		w.publish(values{"changed": "2", "deleted": ""})
+		w.arrive(west)
+		w.wantRetained(fsm.RetainedCopied, values{"same": "1", "changed": "2", "prepared": "1"})
+	})
+}
+
+func TestValuePublishedDuringTheCopyWins(t *testing.T) {
+	for _, cutOff := range []bool{false, true} {
+		for _, delay := range []time.Duration{prepareWait / 2, 2 * prepareWait} {
+			simulate(t, func(w *world) {
+				w.publish(values{"config": "1", "deleted": "1"})
+				w.cutOff.Store(cutOff)
+				w.slowDown(west, delay)
+				time.AfterFunc(holdWait+time.Millisecond, func() { w.publish(values{"config": "2", "deleted": ""}) })
+				w.arrive(east)
+				w.wantRetained(fsm.RetainedCopied, values{"config": "2"})
+			})
+		}
+	}
+}
+
+// leaveCopies returns the device to west with old values at east, updates them, and lets west fail.
+func (w *world) leaveCopies() {
+	w.publish(values{"config": "1", "status": "1"})
+	w.arrive(east)
+	w.settle()
+	w.arrive(west)
+	w.publish(values{"config": "2", "status": "2", "limit": "2"})
+	w.slowDown(west, down)
+	w.arrive(east)
+	w.publish(values{"status": "3"})
+	w.wantRetained(fsm.RetainedFailed, values{"config": "1", "status": "3"})
+	w.slowDown(west, 0)
+}
+
+// The device either returns from its fallback, or connects there again.
+func TestNewestValuesSurviveAFailedCopy(t *testing.T) {
+	for _, next := range []fsm.Place{west, east} {
+		simulate(t, func(w *world) {
+			w.leaveCopies()
+			w.arrive(next)
+			w.wantRetained(fsm.RetainedConflict, values{"config": "2", "status": "3", "limit": "2"})
+		})
+	}
+}
+
+func TestValuesOfAnotherDeviceStay(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.Assign("pump/2", "east")
+		w.store(west, values{"2/config": "old"})
+		w.store(east, values{"2/config": "new"})
+		w.arrive(east)
+		w.wantRetained(fsm.RetainedConflict, values{"2/config": "new"})
+	})
+}
+
+func TestRetainedNeedAChannel(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.publish(values{"config": "1"})
+		w.EditSpec(func(s *fsm.ClusterSpec) { s.Channel.Kind = fsm.ChannelNone })
+		w.arrive(east)
+		w.wantRetained(fsm.RetainedNoChannel, values{})
+	})
+}
+
+func TestHoldEndsWithoutItsGateway(t *testing.T) {
+	simulate(t, func(w *world) {
+		began := time.Now()
+		w.fence.applyOrder(order{Key: pump.Key, Hold: 1})
+		w.fence.applyOrder(order{Key: pump.Key, Hold: 2, Release: true})
+		if w.publish(values{"config": "1"}); time.Since(began) != holdLease {
+			w.t.Fatalf("the publish waited %v", time.Since(began))
+		}
+	})
+}

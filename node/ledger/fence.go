@@ -1,0 +1,166 @@
+package ledger
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+// CallName is the name of [Fence.Answer] among the calls between gateways.
+const CallName = "sessions-fence"
+
+const (
+	holdLease   = 5 * time.Second // ends a hold whose gateway has died
+	publishWait = time.Second     // for publishes in flight, before the answer calls their devices busy
+)
+
+// order asks a gateway to finish its publishes for a device.
+type order struct {
+	Key fsm.DeviceKey `cbor:"1,keyasint"`
+	// Hold is the id of a copy. Retained publishes for the device wait from now on, until an order with Release.
+	Hold    uint64 `cbor:"2,keyasint,omitempty"`
+	Release bool   `cbor:"3,keyasint,omitempty"`
+}
+
+type fenceRequest struct {
+	Index  uint64  `cbor:"1,keyasint"` // to be applied first
+	Orders []order `cbor:"2,keyasint"`
+}
+
+type fenceReply struct {
+	Busy []int `cbor:"1,keyasint,omitempty"` // positions of the orders that still have publishes in flight
+}
+
+// Fence tracks the publishes of one gateway for devices whose sessions are carried. A nil Fence tracks nothing.
+type Fence struct {
+	tables *fsm.Tables
+
+	mu       sync.Mutex // guards the rest
+	inFlight map[fsm.DeviceKey][]*flight
+	holds    map[fsm.DeviceKey]*hold
+}
+
+type flight struct {
+	retain bool
+	done   chan struct{}
+}
+
+type hold struct {
+	id       uint64
+	released chan struct{}
+	lease    *time.Timer
+}
+
+// NewFence returns a Fence.
+func NewFence(tables *fsm.Tables) *Fence {
+	return &Fence{tables: tables, inFlight: map[fsm.DeviceKey][]*flight{}, holds: map[fsm.DeviceKey]*hold{}}
+}
+
+// BeginPublish returns where a message for a device must be published. The place is zero if nothing would carry the
+// message, so that the device's connection or home decides. Unless there is an error, the caller must call done when
+// the broker has answered. A retained message waits while the device's retained messages are being copied.
+func (f *Fence) BeginPublish(ctx context.Context, key fsm.DeviceKey, retain bool) (_ fsm.Place, done func(), _ error) {
+	if f == nil || !f.tables.Topology().CarriesSessions() {
+		return fsm.Place{}, func() {}, nil
+	}
+	p := &flight{retain, make(chan struct{})}
+	for held := f.admit(key, p); held != nil; held = f.admit(key, p) {
+		select {
+		case <-held.released:
+		case <-ctx.Done():
+			return fsm.Place{}, nil, fsm.ErrPlaceUncertain
+		}
+	}
+	at, carried := f.tables.SessionPlace(key, retain)
+	if !carried {
+		at = fsm.Place{}
+	}
+	return at, func() { f.endPublish(key, p) }, nil
+}
+
+// admit counts a publish, or returns the hold that it must wait for.
+func (f *Fence) admit(key fsm.DeviceKey, p *flight) *hold {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if h := f.holds[key]; h != nil && p.retain {
+		return h
+	}
+	f.inFlight[key] = append(f.inFlight[key], p)
+	return nil
+}
+
+func (f *Fence) endPublish(key fsm.DeviceKey, p *flight) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if i := slices.Index(f.inFlight[key], p); i >= 0 {
+		close(p.done)
+		if f.inFlight[key] = slices.Delete(f.inFlight[key], i, i+1); len(f.inFlight[key]) == 0 {
+			delete(f.inFlight, key)
+		}
+	}
+}
+
+// Answer carries out the orders of a gateway. It is a peer.Call.
+func (f *Fence) Answer(ctx context.Context, body []byte) ([]byte, error) {
+	var request fenceRequest
+	if cbor.Unmarshal(body, &request) != nil || len(request.Orders) > maxOrders {
+		return nil, fsm.NewError(fsm.CodeInvalid, "", "the request cannot be decoded")
+	}
+	if err := f.tables.WaitIndex(ctx, request.Index); err != nil {
+		return nil, err
+	}
+	awaited := make([][]*flight, len(request.Orders))
+	for i, o := range request.Orders {
+		awaited[i] = f.applyOrder(o)
+	}
+	ctx, cancel := context.WithTimeout(ctx, publishWait)
+	defer cancel()
+	var reply fenceReply
+	for i, flights := range awaited {
+		if slices.ContainsFunc(flights, func(p *flight) bool { return !awaitClosed(ctx, p.done) }) {
+			reply.Busy = append(reply.Busy, i)
+		}
+	}
+	return cbor.Marshal(reply)
+}
+
+// applyOrder returns the publishes that the answer waits for.
+func (f *Fence) applyOrder(o order) (awaited []*flight) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	begins := o.Hold != 0 && !o.Release
+	if h := f.holds[o.Key]; h != nil && (begins || h.id == o.Hold) {
+		h.lease.Stop()
+		close(h.released)
+		delete(f.holds, o.Key)
+	}
+	if begins {
+		lease := time.AfterFunc(holdLease, func() { f.applyOrder(order{o.Key, o.Hold, true}) })
+		f.holds[o.Key] = &hold{o.Hold, make(chan struct{}), lease}
+	}
+	for _, p := range f.inFlight[o.Key] {
+		if o.Hold == 0 || begins && p.retain {
+			awaited = append(awaited, p)
+		}
+	}
+	return awaited
+}
+
+// awaitClosed reports whether c is closed by the time ctx ends.
+func awaitClosed(ctx context.Context, c <-chan struct{}) bool {
+	select {
+	case <-c:
+	case <-ctx.Done():
+	}
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}

@@ -1,0 +1,144 @@
+package ledger
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/peer"
+	"github.com/turnout-mqtt/turnout/node/retained"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
+)
+
+// Peer writes the tables and reaches all gateways, including this one. *peer.Peer is one.
+type Peer interface {
+	Propose(context.Context, fsm.Command) (fsm.Result, error)
+	AskAll(ctx context.Context, call string, request []byte) []peer.Reply
+}
+
+// Options are what a Ledger is made of. All are needed.
+type Options struct {
+	Tables   *fsm.Tables
+	Peer     Peer
+	Retained retained.Brokers
+	// Lister returns the API of a cluster if it lists subscriptions, and otherwise nil.
+	Lister func(*fsm.Cluster) driver.SubscriptionLister
+	// Connected reports whether a device is connected to a place through this gateway.
+	Connected  func(fsm.DeviceKey, fsm.Place) bool
+	Logger     *slog.Logger
+	Registerer prometheus.Registerer
+}
+
+// Ledger serves the carries of one gateway. Any goroutine may call its methods.
+type Ledger struct {
+	tables *fsm.Tables
+	tasks  *tasks
+	writer *writer
+	caller *caller
+	copier *copier
+	finder *finder
+}
+
+var (
+	errStopped     = errors.New("the gateway is stopping")
+	errUnconfirmed = errors.New("a gateway did not confirm")
+	errElsewhere   = errors.New("the tables have the session at another place")
+)
+
+// New returns a Ledger, which must be closed. It runs goroutines only while it has work.
+func New(o Options) *Ledger {
+	l := &Ledger{tables: o.Tables, tasks: newTasks()}
+	m := newMetrics(o.Registerer, o.Tables)
+	l.writer = &writer{o: o, tasks: l.tasks, metrics: m, pending: map[fsm.DeviceKey]int{}}
+	l.caller = &caller{peer: o.Peer, tables: o.Tables, tasks: l.tasks}
+	l.copier = &copier{o: o, tasks: l.tasks, writer: l.writer, caller: l.caller, jobs: map[fsm.SessionOwner]*copyJob{}}
+	l.finder = newFinder(o)
+	return l
+}
+
+// Close gives queued notes a moment to be written, and waits for all goroutines.
+func (l *Ledger) Close() {
+	l.writer.flush()
+	l.tasks.stop()
+}
+
+// Note queues a change, and never blocks. Changes of one device are written in order, and only if they alter the
+// tables. done may be nil; it is called once, on any goroutine, and must not block.
+func (l *Ledger) Note(c fsm.SessionChange, done func(error)) {
+	l.writer.enqueue(c, done)
+	if c.Connect {
+		l.copier.noteConnect(c.Owner, c.At)
+	}
+}
+
+// Prepare returns the subscriptions of a device that a new place has accepted, and whether they are all. It copies the
+// device's retained messages there. If the old broker is slow, it returns after a second and the copy goes on.
+// It waits longer for subscriptions that only the API of that broker knows.
+func (l *Ledger) Prepare(ctx context.Context, o fsm.SessionOwner, to fsm.Place) ([]fsm.Subscription, bool) {
+	bounded, cancel := context.WithTimeout(ctx, prepareWait)
+	defer cancel()
+	l.writer.awaitDevice(bounded, o)
+	list, complete := l.finder.findSubscriptions(ctx, o, to)
+	l.copier.copyBeforeSwitch(bounded, o, to, list)
+	return list, complete
+}
+
+// Switch writes a change with Connect. It returns nil once no gateway can publish to the former place any more. It may
+// be repeated.
+func (l *Ledger) Switch(ctx context.Context, c fsm.SessionChange) error {
+	written := make(chan error, 1)
+	l.Note(c, func(err error) { written <- err })
+	if err := awaitResult(ctx, written); err != nil {
+		return err
+	}
+	if s := l.tables.StoredSession(c.Owner.Key, c.Owner.Tenant); !l.tables.Topology().SharesSessions(s.At, c.At) {
+		return errElsewhere
+	}
+	return awaitResult(ctx, l.caller.tellAll(order{Key: c.Owner.Key}))
+}
+
+func awaitResult(ctx context.Context, result <-chan error) error {
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// tasks owns the goroutines of a Ledger.
+type tasks struct {
+	ctx     context.Context
+	cancel  context.CancelFunc
+	mu      sync.Mutex // orders start and stop
+	running sync.WaitGroup
+}
+
+func newTasks() *tasks {
+	ctx, cancel := context.WithCancel(context.Background())
+	return &tasks{ctx: ctx, cancel: cancel}
+}
+
+// start runs f in a goroutine. After stop it calls f directly, which only has to fail its waiters then.
+func (t *tasks) start(f func(context.Context)) {
+	t.mu.Lock()
+	stopped := t.ctx.Err() != nil
+	if !stopped {
+		t.running.Go(func() { f(t.ctx) })
+	}
+	t.mu.Unlock()
+	if stopped {
+		f(t.ctx)
+	}
+}
+
+func (t *tasks) stop() {
+	t.mu.Lock()
+	t.cancel()
+	t.mu.Unlock()
+	t.running.Wait()
+}

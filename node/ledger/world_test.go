@@ -1,0 +1,155 @@
+package ledger
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/peer"
+	"github.com/turnout-mqtt/turnout/node/retained"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
+	"github.com/turnout-mqtt/turnout/test/harness/tables"
+)
+
+var (
+	west, east = fsm.Place{Cluster: 1, Node: 1}, fsm.Place{Cluster: 2, Node: 2}
+	pump       = fsm.SessionOwner{Key: "pump", ClientID: "pump"}
+)
+
+const prefix = "devices/pump/"
+
+// values are retained messages by their topics below prefix.
+type values = map[string]string
+
+// world has the ledger of one gateway, the fence of another, and two brokers in memory. Its time is simulated.
+type world struct {
+	*Ledger
+	*tables.Tables
+	t            *testing.T
+	fence        *Fence
+	cutOff, gone atomic.Bool // the other gateway does not answer; the device has left
+	calls        atomic.Int32
+	listed       *driver.Subscribed
+
+	mu     sync.Mutex
+	stored map[fsm.Place]values
+	delay  map[fsm.Place]time.Duration // of the answers
+}
+
+func simulate(t *testing.T, test func(*world)) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{t: t, stored: map[fsm.Place]values{west: {}, east: {}}, delay: map[fsm.Place]time.Duration{}}
+		w.Tables = tables.New(t, fsm.Policy{Kind: fsm.PolicyWeighted})
+		for _, name := range []fsm.ClusterName{"west", "east"} {
+			w.AddCluster(name, 1, tables.Up("n", string(name)+":1883"))
+			spec := w.Topology().Cluster(name).Spec
+			spec.CarrySessions, spec.Channel.Kind = true, fsm.ChannelMQTT
+			w.Write(&fsm.PutCluster{Name: name, Spec: spec})
+		}
+		w.Bind(pump.Key, "west", "n")
+		w.fence = NewFence(w.Tables.Tables)
+		w.Ledger = New(Options{
+			Tables: w.Tables.Tables, Peer: w, Retained: w, Lister: func(*fsm.Cluster) driver.SubscriptionLister { return w },
+			Connected: func(fsm.DeviceKey, fsm.Place) bool { return !w.gone.Load() },
+			Logger:    slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
+		})
+		defer w.Close()
+		test(w)
+	})
+}
+
+func (w *world) AskAll(ctx context.Context, _ string, request []byte) []peer.Reply {
+	if w.calls.Add(1); w.cutOff.Load() {
+		<-ctx.Done()
+		return []peer.Reply{{Err: ctx.Err()}}
+	}
+	body, err := w.fence.Answer(ctx, request)
+	return []peer.Reply{{Body: body, Err: err}}
+}
+
+func (w *world) ListSubscriptions(context.Context, string) (*driver.Subscribed, error) {
+	return w.listed, nil
+}
+
+func (w *world) Exchange(ctx context.Context, at fsm.Place, r retained.Request) (retained.Listing, error) {
+	for _, m := range r.Publish {
+		w.store(at, values{strings.TrimPrefix(m.Topic, prefix): m.Payload})
+	}
+	l := retained.Listing{Messages: map[string]retained.Message{}}
+	w.mu.Lock()
+	for topic, payload := range w.stored[at] {
+		if topic = prefix + topic; slices.Contains(r.Filters, topic) || slices.Contains(r.Filters, prefix+"#") {
+			l.Messages[topic] = retained.Message{Topic: topic, Payload: payload}
+		}
+	}
+	delay := w.delay[at]
+	w.mu.Unlock()
+	pause(ctx, delay)
+	return l, ctx.Err()
+}
+
+func (w *world) store(at fsm.Place, v values) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	maps.Copy(w.stored[at], v)
+	maps.DeleteFunc(w.stored[at], func(_, payload string) bool { return payload == "" })
+}
+
+func (w *world) slowDown(at fsm.Place, delay time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.delay[at] = delay
+}
+
+// publish sends retained messages through the other gateway.
+func (w *world) publish(v values) {
+	at, done, err := w.fence.BeginPublish(w.t.Context(), pump.Key, true)
+	if err != nil {
+		w.t.Error(err)
+		return
+	}
+	w.store(at, v)
+	done()
+}
+
+func connectAt(at fsm.Place) fsm.SessionChange {
+	return fsm.SessionChange{Owner: pump, At: at, Connect: true}
+}
+
+// arrive does what the data path does when a place has accepted the device.
+func (w *world) arrive(at fsm.Place) {
+	w.t.Helper()
+	began := time.Now()
+	if w.Prepare(w.t.Context(), pump, at); time.Since(began) > prepareWait {
+		w.t.Errorf("the device waited %v", time.Since(began))
+	}
+	if err := w.Switch(w.t.Context(), connectAt(at)); (err != nil) != w.cutOff.Load() {
+		w.t.Fatalf("switch: %v", err)
+	}
+}
+
+func (w *world) settle() fsm.StoredSession {
+	time.Sleep(time.Minute)
+	return w.StoredSession(pump.Key, fsm.Tenant{})
+}
+
+// wantRetained checks the broker of the session, and the outcome of the last copy.
+func (w *world) wantRetained(outcome fsm.RetainedOutcome, want values) {
+	w.t.Helper()
+	s := w.settle()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if got := s.Left[len(s.Left)-1].Retained; got != outcome || !maps.Equal(w.stored[s.At], want) {
+		w.t.Fatalf("%v with %v, want %v with %v", got, w.stored[s.At], outcome, want)
+	}
+}

@@ -1,0 +1,239 @@
+package ledger
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+const (
+	maxQueuedBytes = 64 << 20             // beyond half of it, changes lose their filters
+	maxPerDevice   = 1024                 // queued changes; likewise
+	batchPause     = 2 * time.Millisecond // lets changes gather
+	retryPause     = 100 * time.Millisecond
+	recordWait     = 5 * time.Second // for the binding of a new device, which is written separately
+	flushWait      = time.Second
+)
+
+// Results of notes, as the metrics spell them.
+const (
+	noteWritten    = "written"
+	noteUnchanged  = "unchanged"
+	noteUnrecorded = "unrecorded"
+	noteOverLimit  = "over_limit"
+	noteDropped    = "dropped"
+)
+
+var (
+	errQueueFull  = errors.New("too many changes of sessions are queued")
+	errUnrecorded = errors.New("the device has no record")
+)
+
+// note is a queued change.
+type note struct {
+	fsm.SessionChange
+	done   func(error)
+	size   int
+	queued time.Time
+}
+
+// writer writes notes in batches, one batch at a time, so that they keep their order.
+type writer struct {
+	o       Options
+	tasks   *tasks
+	metrics *metrics
+
+	mu      sync.Mutex // guards the rest
+	queue   []*note
+	bytes   int                   // of all unfinished notes
+	pending map[fsm.DeviceKey]int // unfinished notes
+	idle    chan struct{}         // closed when the goroutine ends; nil while there is none
+}
+
+func (w *writer) enqueue(c fsm.SessionChange, done func(error)) {
+	w.metrics.countOutcomes(&c)
+	c.Owner.ClientID = strings.ToValidUTF8(c.Owner.ClientID, "")
+	n := &note{SessionChange: c, done: done, queued: time.Now()}
+	err := c.Validate()
+	w.mu.Lock()
+	w.pending[c.Owner.Key]++
+	pending := w.pending[c.Owner.Key]
+	crowded := w.bytes > maxQueuedBytes/2 || pending > maxPerDevice/2
+	if (err != nil || crowded) && len(c.Subscribe)+len(c.Unsubscribe) > 0 {
+		n.Subscribe, n.Unsubscribe, n.Incomplete = nil, nil, true
+		err = n.Validate()
+	}
+	n.size = n.Size()
+	if w.bytes += n.size; w.bytes > maxQueuedBytes || pending > maxPerDevice {
+		err = errQueueFull
+	}
+	first := err == nil && w.idle == nil
+	if first {
+		w.idle = make(chan struct{})
+	}
+	if err == nil {
+		w.queue = append(w.queue, n)
+	}
+	w.mu.Unlock()
+	if err != nil {
+		w.finish(n, noteDropped, err)
+	} else if first {
+		w.tasks.start(w.writeQueue)
+	}
+}
+
+func (w *writer) finish(n *note, result string, err error) {
+	w.metrics.notes.WithLabelValues(result).Inc()
+	w.mu.Lock()
+	w.bytes -= n.size
+	if w.pending[n.Owner.Key]--; w.pending[n.Owner.Key] == 0 {
+		delete(w.pending, n.Owner.Key)
+	}
+	w.mu.Unlock()
+	if n.done != nil {
+		n.done(err)
+	}
+}
+
+// awaitDevice waits until the queued notes of a device are finished, or ctx ends.
+func (w *writer) awaitDevice(ctx context.Context, o fsm.SessionOwner) {
+	w.mu.Lock()
+	pending := w.pending[o.Key]
+	w.mu.Unlock()
+	if pending > 0 {
+		done := make(chan error, 1)
+		w.enqueue(fsm.SessionChange{Owner: o}, func(err error) { done <- err })
+		_ = awaitResult(ctx, done) // the caller goes on with the tables as they are
+	}
+}
+
+func (w *writer) flush() {
+	w.mu.Lock()
+	idle := w.idle
+	w.mu.Unlock()
+	if idle != nil {
+		select {
+		case <-idle:
+		case <-time.After(flushWait):
+		}
+	}
+}
+
+// takeQueue appends the queue to notes. If both are empty, the goroutine must end.
+func (w *writer) takeQueue(notes []*note) []*note {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if notes, w.queue = append(notes, w.queue...), nil; len(notes) == 0 {
+		close(w.idle)
+		w.idle = nil
+	}
+	return notes
+}
+
+func (w *writer) writeQueue(ctx context.Context) {
+	var notes, batch []*note
+	for wait := batchPause; ; {
+		pause(ctx, wait)
+		if notes = w.takeQueue(notes); len(notes) == 0 {
+			return
+		}
+		began := time.Now()
+		batch, notes = w.selectBatch(ctx, notes)
+		wait = min(max(batchPause, time.Since(began)), retryPause) // many waiting notes must not take a whole core
+		if len(batch) > 0 && !w.writeBatch(ctx, batch) {
+			notes, wait = append(batch, notes...), retryPause
+		}
+	}
+}
+
+// selectBatch finishes the notes that need no write, and divides the others into a batch and the rest.
+func (w *writer) selectBatch(ctx context.Context, notes []*note) (batch, rest []*note) {
+	batched, parked, size := map[fsm.DeviceKey]bool{}, map[fsm.DeviceKey]bool{}, 0
+	for i, n := range notes {
+		key, age := n.Owner.Key, time.Since(n.queued)
+		if len(batch) == fsm.MaxBatch || size+n.size > fsm.MaxCommandBytes/2 {
+			return batch, append(rest, notes[i:]...)
+		}
+		// A late switch must not pull the session away from a newer connection through another gateway.
+		n.Connect = n.Connect && (age < recordWait || w.o.Connected(key, n.At))
+		alters, recorded := w.o.Tables.PreviewSession(&n.SessionChange)
+		switch {
+		case ctx.Err() != nil:
+			w.finish(n, noteDropped, errStopped)
+		case parked[key], !recorded && age < recordWait && w.expectsRecord(n.At):
+			parked[key], rest = true, append(rest, n)
+		case !recorded:
+			w.finish(n, noteUnrecorded, errUnrecorded)
+		case alters, batched[key]:
+			batched[key], batch, size = true, append(batch, n), size+n.size
+		default:
+			w.finish(n, noteUnchanged, nil)
+		}
+	}
+	return batch, rest
+}
+
+func (w *writer) expectsRecord(at fsm.Place) bool {
+	c := w.o.Tables.Topology().ClusterByID(at.Cluster)
+	return c != nil && !c.Spec.NotSticky &&
+		(c.Spec.MaxDevices == 0 || w.o.Tables.DevicesIn(c.ID) < int(c.Spec.MaxDevices))
+}
+
+// writeBatch returns false if the batch must be tried again. Applying it twice does no harm.
+func (w *writer) writeBatch(ctx context.Context, batch []*note) bool {
+	changes, result := mergeNotes(batch), noteUnchanged
+	var err error
+	if slices.ContainsFunc(changes, w.altersTables) {
+		var res fsm.Result
+		res, err = w.o.Peer.Propose(ctx, &fsm.NoteSessions{Changes: changes})
+		switch code := fsm.CodeOf(err); {
+		case err == nil:
+			result = noteWritten
+			w.metrics.notes.WithLabelValues(noteOverLimit).Add(float64(res.Full))
+		case code == fsm.CodeInvalid, code == fsm.CodeUnsupported:
+			result = noteDropped
+		default:
+			return false
+		}
+	}
+	for _, n := range batch {
+		w.finish(n, result, err)
+	}
+	return true
+}
+
+func (w *writer) altersTables(c fsm.SessionChange) bool {
+	alters, _ := w.o.Tables.PreviewSession(&c)
+	return alters
+}
+
+// mergeNotes joins each SUBSCRIBE with the change before it. A new session with the old filters then writes nothing.
+func mergeNotes(batch []*note) (changes []fsm.SessionChange) {
+	last := map[fsm.DeviceKey]int{}
+	for _, n := range batch {
+		onlySubscribes := !n.Connect && !n.Reset && !n.Incomplete && len(n.Unsubscribe) == 0 && n.Left == fsm.Place{}
+		if i, ok := last[n.Owner.Key]; ok && onlySubscribes {
+			if c := &changes[i]; c.Owner == n.Owner && c.At == n.At && c.Size()+n.size < fsm.MaxSubscriptionBytes {
+				c.Subscribe = slices.Concat(c.Subscribe, n.Subscribe)
+				continue
+			}
+		}
+		last[n.Owner.Key], changes = len(changes), append(changes, n.SessionChange)
+	}
+	return changes
+}
+
+// pause returns false if ctx ends first.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,48 @@
+package upstream
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
+	"github.com/turnout-mqtt/turnout/proxy/dial"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+)
+
+// SubscriptionLister returns the driver of a cluster if it lists subscriptions, and otherwise nil.
+func (c *Commander) SubscriptionLister(cluster *fsm.Cluster) driver.SubscriptionLister {
+	d, _ := c.drivers.newDriver(c.http.SpecOf(cluster), c.http).(driver.SubscriptionLister)
+	return d
+}
+
+// DialChannel connects to a node as the cluster's channel does, and returns a CONNECT with its credentials. The caller
+// closes the connection.
+func (c *Commander) DialChannel(
+	ctx context.Context, cluster *fsm.Cluster, node fsm.Node,
+) (_ net.Conn, login mqtt.Connect, _ error) {
+	key, why := listenChannel(Target{Cluster: cluster, Node: node})
+	if why != "" {
+		return nil, login, errors.New(why)
+	}
+	credential, err := driver.ReadCredential(key.credential)
+	if err != nil {
+		return nil, login, fmt.Errorf("read credential: %w", err)
+	}
+	config, err := c.mqtt.tlsConfig(key)
+	if err != nil {
+		return nil, login, fmt.Errorf("prepare TLS: %w", err)
+	}
+	target := dial.Target{Address: key.address, ProxyHeader: key.header != fsm.ProxyNone, TLS: config}
+	conn, _, err := dial.Dialer(c.o.Guard.DialContext).Connect(ctx, target)
+	if err != nil {
+		return nil, login, fmt.Errorf("dial channel: %w", err)
+	}
+	return conn, mqtt.Connect{
+		ClientID:    fmt.Appendf(nil, "turnout-%.8s-%d", c.o.Gateway(), c.mqtt.last.Add(1)),
+		HasUsername: credential.Key != "", Username: []byte(credential.Key),
+		HasPassword: credential.Key != "", Password: []byte(credential.Secret),
+	}, nil
+}
