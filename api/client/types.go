@@ -26,7 +26,7 @@ type ClusterSpec struct {
 	ConnectsPerSecond     uint32 `json:"connects_per_second,omitempty" doc:"CONNECTs that reach the cluster in a second, from all gateways together, 1 to 1000000; 0 or left out: no bound"`
 	NodeConnectsPerSecond uint32 `json:"node_connects_per_second,omitempty" doc:"The same for each of its nodes"`
 
-	Sharing             string `json:"sharing,omitempty" since:"2" doc:"shared: the nodes share messages and sessions. separate: each is a broker of its own. Left out: by the driver"`
+	Sharing             string `json:"sharing,omitempty" since:"3" doc:"shared: the nodes share messages and sessions. separate: each is a broker of its own. Left out: by the driver"`
 	Sticky              *bool  `json:"sticky,omitempty" doc:"Devices are recorded and return to their node; false, for brokers that share all sessions: the consistent hash decides each time and nothing is written. Left out: true"`
 	MaxDevices          uint32 `json:"max_devices,omitempty" doc:"Devices in this cluster from which on new ones are served but not recorded; 0 or left out: no bound"`
 	NewDevicesPerSecond uint32 `json:"new_devices_per_second,omitempty" doc:"New devices that are recorded in a second, by all gateways together, 1 to 1000000; more are served but not recorded. 0 or left out: no bound"`
@@ -38,7 +38,7 @@ type ClusterSpec struct {
 	StandbyAfterSeconds  uint32 `json:"standby_after_seconds,omitempty" since:"2" doc:"How long no node may have answered before the standby is used, 10 to 86400; 0 or left out: 300"`
 	StandbyReturnSeconds uint32 `json:"standby_return_seconds,omitempty" since:"2" doc:"How long the cluster must have answered again before its devices return, 10 to 86400; 0 or left out: 300"`
 
-	CarrySessions bool `json:"carry_sessions,omitempty" since:"2" doc:"Subscriptions, queued and retained messages follow a device when it leaves this cluster or its node"`
+	CarrySessions bool `json:"carry_sessions,omitempty" since:"3" doc:"Subscriptions, queued and retained messages follow a device when it leaves this cluster or its node"`
 }
 
 // UpstreamTLS says how the nodes of a cluster are met over TLS.
@@ -46,8 +46,8 @@ type UpstreamTLS struct {
 	ServerName string `json:"server_name,omitempty" doc:"Name to ask for and to verify; left out: the host of the node's address"`
 	CA         string `json:"ca,omitempty" doc:"Where every gateway finds the PEM certificates to trust: env:NAME or file:/path; left out: the system's"`
 	Insecure   bool   `json:"insecure,omitempty" doc:"Take any certificate"`
-	Cert       string `json:"cert,omitempty" since:"2" doc:"Where every gateway finds the PEM client certificate that it presents to the nodes: env:NAME or file:/path. A broker that takes identities from certificates gives every device the rights of this one"`
-	Key        string `json:"key,omitempty" since:"2" doc:"The same for its private key"`
+	Cert       string `json:"cert,omitempty" since:"3" doc:"Where every gateway finds the PEM client certificate that it presents to the nodes: env:NAME or file:/path. A broker that takes identities from certificates gives every device the rights of this one"`
+	Key        string `json:"key,omitempty" since:"3" doc:"The same for its private key"`
 }
 
 // RingSpec fixes the consistent hash of a cluster's members.
@@ -68,9 +68,9 @@ type ChannelSpec struct {
 	ExpirySeconds *uint32 `json:"expiry_seconds,omitempty" doc:"Message expiry in seconds, 0 for none"`
 	MaxBytes      *uint32 `json:"max_bytes,omitempty" doc:"Largest payload in bytes, 1 to 1048576"`
 
-	CA              string `json:"ca,omitempty" since:"2" doc:"env:NAME or file:/path of the CAs to trust for url"`
-	ReplyTopic      string `json:"reply_topic,omitempty" since:"2" doc:"Topic template of replies, with {key} and optionally {id}; left out: devices/{key}/replies"`
-	ReplyCredential string `json:"reply_credential,omitempty" since:"2" doc:"Reference to the MQTT user:password that subscribes to replies; left out: that of an mqtt channel"`
+	CA              string `json:"ca,omitempty" since:"3" doc:"env:NAME or file:/path of the CAs to trust for url"`
+	ReplyTopic      string `json:"reply_topic,omitempty" since:"3" doc:"Topic template of replies, with {key} and optionally {id}; left out: devices/{key}/replies"`
+	ReplyCredential string `json:"reply_credential,omitempty" since:"3" doc:"Reference to the MQTT user:password that subscribes to replies; left out: that of an mqtt channel"`
 }
 
 // Cluster is a broker cluster as it is stored. Its spec may be sent back by PUT unchanged.

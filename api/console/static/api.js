@@ -71,6 +71,7 @@ export async function send(method, path, { query, body, text, type, version, cre
   const token = sessionStorage.getItem(tokenKey)
   if (token) head.set('Authorization', 'Bearer ' + token)
   if (version) head.set('If-Match', `"${version}"`)
+  head.set('Turnout-Revision', '3') // client.Revision: a field that a form leaves out is cleared
   if (create) head.set('If-None-Match', '*')
   if (body !== undefined) head.set('Content-Type', 'application/json')
   if (type) head.set('Content-Type', type)
