@@ -11,8 +11,9 @@ import (
 func (n *Node) connectRouter(strays *locate.Strays) {
 	n.gateway.SessionTable().NoteAdopted = strays.NoteSession
 	n.router = locate.NewRouter(locate.Options{
-		Tables: n.tables, Strays: strays, Network: n.peer, LocateAt: n.fleet.LocateAt, Explain: n.gateway.Explain,
-		Fence: n.fence,
+		Tables: n.tables, Strays: strays, Network: n.peer, Explain: n.gateway.Explain,
+		LocateAt: locate.NewBatcher(n.fleet.LocateAt).LocateAt,
+		Fence:    n.fence,
 	})
 }
 

@@ -2,17 +2,17 @@ package fleet
 
 import (
 	"context"
-	"slices"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 )
 
-// LocateAt is Locate for a caller that knows which gateways to ask.
-func (f *Fleet) LocateAt(ctx context.Context, key fsm.DeviceKey, ids []fsm.GatewayID) (at []Location, complete bool) {
-	sessions, complete := f.collectSessions(ctx, key, ids, answerWait)
-	slices.SortFunc(sessions, func(a, b found) int { return byAge(&b, &a) })
-	for _, s := range sessions {
-		at = append(at, Location{Cluster: s.Cluster, Node: s.Node, ClientID: string(s.ClientID)})
+// LocateAt is [Fleet.LocateMany] for a caller that knows which gateways to ask.
+func (f *Fleet) LocateAt(ctx context.Context, keys []fsm.DeviceKey, ids []fsm.GatewayID) []Whereabouts {
+	s := &keySearch{fleet: f, keys: keys, sessions: make([][]found, len(keys))}
+	complete := s.askGateways(ctx, ids, answerWait)
+	out := make([]Whereabouts, len(keys))
+	for i := range out {
+		out[i] = Whereabouts{listLocations(s.sessions[i]), complete}
 	}
-	return at, complete
+	return out
 }

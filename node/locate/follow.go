@@ -10,10 +10,12 @@ import (
 )
 
 const (
-	// lease is how long a filter counts after an answer, and how long a poll may take.
-	lease     = 3 * pollWait
-	pollPause = time.Millisecond // lets the strays of a storm share an answer
-	failPause = 200 * time.Millisecond
+	// lease is how long a filter counts after it was asked for.
+	lease = 4 * pollWait
+	// pollTimeout is longer, because a timeout costs a busy gateway a TLS handshake.
+	pollTimeout = 5 * time.Second
+	pollPause   = time.Millisecond // lets the strays of a storm share an answer
+	failPause   = 200 * time.Millisecond
 	// mournTime is how long the strays of a lost gateway stay uncertain. It may only be cut off.
 	mournTime = time.Minute
 )
@@ -21,9 +23,8 @@ const (
 // follower has the filter of one gateway. Router.mu guards it.
 type follower struct {
 	filter filter
-	heard  time.Time
-	silent bool // the last poll failed
-	lost   bool // and gossip misses the gateway too
+	heard  time.Time // when the last answered poll was sent
+	failed bool      // the last poll failed
 }
 
 // survey is what the filters say about one key.
@@ -48,9 +49,9 @@ func (r *Router) surveyFilters(rec *record, all bool) (s survey) {
 			f = r.startFollower(id)
 		}
 		switch {
-		case id != self && f.silent:
-			s.blind = s.blind || !f.lost || f.filter.contains(rec.bucket) && now.Sub(f.heard) < mournTime
-		case !all && (id == self && ownVouches || id != self && now.Sub(f.heard) < lease && f.filter.vouchesFor(rec)):
+		case id != self && (f.failed || now.Sub(f.heard) > lease):
+			s.blind = s.blind || r.Network.Alive(id) || f.filter.contains(rec.bucket) && now.Sub(f.heard) < mournTime
+		case !all && (id == self && ownVouches || id != self && f.filter.vouchesFor(rec)):
 			s.vouching++
 		default:
 			s.doubted, s.blind = append(s.doubted, id), s.blind || f.filter.index > rec.index
@@ -62,7 +63,7 @@ func (r *Router) surveyFilters(rec *record, all bool) (s survey) {
 
 // startFollower needs r.mu.
 func (r *Router) startFollower(id fsm.GatewayID) *follower {
-	f := &follower{}
+	f := &follower{heard: time.Now()}
 	if r.life.Err() == nil {
 		r.followers[id] = f
 		r.running.Go(func() { r.followGateway(id, f) })
@@ -73,7 +74,8 @@ func (r *Router) startFollower(id fsm.GatewayID) *follower {
 // followGateway polls until the router is closed or idle, or the gateway has left the roster. It alone writes to f.
 func (r *Router) followGateway(id fsm.GatewayID, f *follower) {
 	for wait := time.Duration(0); pause(r.life, wait); {
-		ctx, cancel := context.WithTimeout(r.life, lease)
+		sent := time.Now()
+		ctx, cancel := context.WithTimeout(r.life, pollTimeout)
 		answer, err := r.Network.Ask(ctx, id, CallName, encodeHead(f.filter.generation, uint64(len(f.filter.buckets))))
 		cancel()
 		if wait = pollPause; err != nil {
@@ -82,10 +84,10 @@ func (r *Router) followGateway(id fsm.GatewayID, f *follower) {
 		if errors.Is(err, fsm.ErrUnsupported) { // an older release has no filter, so it is asked for each message
 			answer, err = encodeHead(0, 0), nil
 		}
-		alive := r.Network.Alive(id)
 		_, member := r.Tables.Topology().Gateway(id)
 		r.mu.Lock()
-		if f.silent, f.lost = err != nil || len(answer) < headBytes, !alive; !f.silent {
+		if f.failed = err != nil || len(answer) < headBytes; !f.failed {
+			f.heard = sent
 			f.takeAnswer(answer)
 		}
 		done := !member || time.Since(r.used) > idleTime
@@ -106,5 +108,4 @@ func (f *follower) takeAnswer(answer []byte) {
 	for b := answer[headBytes:]; len(b) >= 2; b = b[2:] {
 		f.filter.addBucket(binary.BigEndian.Uint16(b))
 	}
-	f.heard = time.Now()
 }

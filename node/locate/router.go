@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	retryPause = 50 * time.Millisecond // while a place is uncertain
-	maxKeys    = 16                    // readings of one topic that are tried
+	retryPause = 200 * time.Millisecond // while a place is uncertain
+	maxKeys    = 16                     // readings of one topic that are tried
 )
 
 // Network reaches the gateways of the roster, including this one. *peer.Peer is one.
@@ -32,7 +32,7 @@ type Options struct {
 	Tables  *fsm.Tables
 	Strays  *Strays // of this gateway
 	Network Network
-	// LocateAt asks gateways for the sessions of a key; see [fleet.Fleet.LocateAt].
+	// LocateAt asks gateways for the sessions of a key; see [Batcher].
 	LocateAt func(context.Context, fsm.DeviceKey, []fsm.GatewayID) (at []fleet.Location, complete bool)
 	// Explain says where a device would connect now.
 	Explain func(route.ExplainRequest) route.Explanation
@@ -47,7 +47,7 @@ type Router struct {
 	end       context.CancelFunc
 	running   sync.WaitGroup
 
-	mu        sync.Mutex // guards the rest; nothing is locked under it
+	mu        sync.Mutex // guards the rest; only Network.Alive is called under it
 	followers map[fsm.GatewayID]*follower
 	used      time.Time
 }
