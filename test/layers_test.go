@@ -115,7 +115,8 @@ var rooms = map[string]room{
 	"test/chaos/history":  {[]string{"test/linear"}, "what is written down knows nobody who writes, but for the operations that another package judges"},
 	"test/chaos/checker":  {[]string{"test/chaos/history", "test/linear"}, "the judgement rests on what was written down, never on a gateway"},
 	"test/chaos/host":     {[]string{"api/client", "test/chaos/history", "test/linear"}, "brokers, devices and operators know gateways from outside only"},
-	"test/chaos/stand":    {[]string{"api/client", "test/chaos/schedule"}, "containers are put up, broken and mended; why is decided elsewhere"},
+	"test/chaos/stand":    {[]string{"api/client", "test/chaos/schedule", "test/chaos/traffic"}, "containers are put up, broken and mended; why is decided elsewhere"},
+	"test/chaos/traffic":  {[]string{"test/harness"}, "real clients, and what they saw"},
 	"test/chaos/nemesis":  {[]string{"test/chaos/history", "test/chaos/schedule", "test/chaos/stand"}, "faults are played, not judged"},
 }
 

@@ -164,7 +164,8 @@ func run(t *testing.T, o schedule.Options, so stand.Options) *checker.Report {
 			t.Errorf("close stand: %v", err)
 		}
 	}()
-	visits, err := play(t, ctx, s, o, plan, so.Registry)
+	applications := &checker.Verdict{Invariant: "applications and their devices lost no acknowledged message"}
+	visits, err := play(t, ctx, s, o, plan, so.Registry, applications)
 	if err != nil {
 		t.Errorf("play: %v", err)
 	}
@@ -175,7 +176,7 @@ func run(t *testing.T, o schedule.Options, so stand.Options) *checker.Report {
 		return nil
 	}
 	report = checker.Check(events, checker.Defaults())
-	report.Verdicts = append(report.Verdicts, visited(visits))
+	report.Verdicts = append(report.Verdicts, visited(visits), applications)
 	report.Verdicts = append(report.Verdicts, checker.CheckReports(events, checker.Defaults())...)
 	report.Seed, report.Duration = o.Seed, o.Duration
 	if err := report.Save(filepath.Join(out, "report.json")); err != nil {
@@ -185,7 +186,10 @@ func run(t *testing.T, o schedule.Options, so stand.Options) *checker.Report {
 }
 
 // play has the load work while the schedule is played, and everything written down that the judgement needs.
-func play(t *testing.T, ctx context.Context, s *stand.Stand, o schedule.Options, plan []schedule.Fault, registry bool) (visits []stand.Visit, err error) {
+func play(
+	t *testing.T, ctx context.Context, s *stand.Stand, o schedule.Options, plan []schedule.Fault, registry bool,
+	applications *checker.Verdict,
+) (visits []stand.Visit, err error) {
 	r, err := history.NewRecorder(s.Records, "nemesis")
 	if err != nil {
 		return nil, err
@@ -196,12 +200,23 @@ func play(t *testing.T, ctx context.Context, s *stand.Stand, o schedule.Options,
 	if registry {
 		r.Add(history.Event{Kind: history.Registry})
 	}
+	clients, err := s.StartTraffic(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer clients.Close()
 	if err := s.StartLoad(ctx); err != nil {
 		return nil, err
 	}
 	r.Add(history.Event{Kind: history.RunBegin, Text: fmt.Sprintf("seed %d, %s", o.Seed, o.Duration)})
 	played := n.Play(ctx, plan)
 	r.Add(history.Event{Kind: history.RunEnd})
+	checked, wrong := clients.Judge(ctx)
+	clients.Close()
+	applications.Checked, applications.Count = checked, len(wrong)
+	for _, text := range wrong {
+		applications.Violations = append(applications.Violations, checker.Violation{What: text})
+	}
 	visits, err = n.Rest(ctx, aftermath)
 	return visits, errors.Join(played, err)
 }

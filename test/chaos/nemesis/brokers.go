@@ -83,6 +83,9 @@ func (f fault) clusterAdded(ctx context.Context) error {
 	}
 	f.Introduce(nil, f.Stand.Clusters[len(f.Stand.Clusters)-1:])
 	mended()
+	if err := f.Stand.ExtendTraffic(ctx); err != nil {
+		return err
+	}
 	return hold(ctx, f.Hold)
 }
 

@@ -22,6 +22,8 @@ const (
 	managerPort = 18083
 	controlPort = 9000
 	statsPort   = 9001
+
+	applicationPort = 1884
 )
 
 // dataDir is the data directory of the gateways' image, which is also what the configuration says where it says nothing.
@@ -78,7 +80,8 @@ func gatewayConfig(name, address string, join []string) string {
 	return fmt.Sprintf(`name: %s
 listeners:
   - {name: mqtt, address: "0.0.0.0:%d"}
-api: {address: "0.0.0.0:%d", tokens_file: %[9]s, insecure: true}
+  - {name: apps, address: "0.0.0.0:%[11]d", role: application, clusters: [app-1, app-2, app-3], users: [backend]}
+api: {address: "0.0.0.0:%[3]d", tokens_file: %[9]s, insecure: true}
 peer:
   address: "0.0.0.0:%[4]d"
   advertise: "%[5]s:%[4]d"
@@ -90,7 +93,8 @@ peer:
   expect: %[8]d
 upstream: {allow: ["10.0.0.0/8"]}
 bootstrap: {unknown: {policy: weighted}}
-`, name, mqttPort, apiPort, peerPort, address, gossipPort, strings.Join(join, ", "), voters, tokensFile, peersDir)
+`, name, mqttPort, apiPort, peerPort, address, gossipPort, strings.Join(join, ", "), voters, tokensFile, peersDir,
+		applicationPort)
 }
 
 // backendConfig is the part of the configuration for the webhook and the registry, which the load serves at url.
@@ -119,7 +123,7 @@ defaults
 		name    string
 		port    int
 		balance string
-	}{{"devices", mqttPort, "leastconn"}, {"admin", apiPort, "roundrobin"}} {
+	}{{"devices", mqttPort, "leastconn"}, {"admin", apiPort, "roundrobin"}, {"apps", applicationPort, "roundrobin"}} {
 		fmt.Fprintf(&b, "listen %s\n    bind :%d\n    balance %s\n", f.name, f.port, f.balance)
 		for _, g := range gateways {
 			fmt.Fprintf(&b, "    server %s %s:%d check port %d inter 300ms fall 2 rise 2\n", g.Name, g.Address, f.port, apiPort)

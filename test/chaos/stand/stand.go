@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/test/chaos/traffic"
 )
 
 // Options describe a stand.
@@ -62,6 +63,7 @@ type Stand struct {
 	proxy   *container
 	statics []*static
 	load    *container
+	traffic *traffic.Traffic // nil before StartTraffic
 	first   []*Gateway       // the first five, for whoever does not have the gateways
 	spare   map[int]*Gateway // beyond those, by number
 	missing map[need]string

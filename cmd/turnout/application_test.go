@@ -1,0 +1,34 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/api/client"
+)
+
+func TestApplicationVerbs(t *testing.T) {
+	billing := client.Application{
+		ID: "a1", ClientID: "billing", User: "backend", Listener: "apps", State: "connected", Persistent: true,
+		Connection: &client.ApplicationConnection{Gateway: "gw-2", Protocol: "5.0", Since: time.Unix(1e9, 0), Received: 7},
+		LegCount:   2, MissingLegs: 1, Problem: "east: down", Filters: []string{"devices/+/up", "odd\x1b"},
+		Legs: []client.ApplicationLeg{{Name: "east", Problem: "down"}, {Name: "west", Connected: true, Subscribed: true}},
+	}
+	twin := client.Application{ID: "b2", ClientID: "billing", Listener: "apps", State: "away"}
+	var all strings.Builder
+	for _, line := range []string{
+		"application list", "application show billing", "application show a1", "application remove b2",
+		"application remove nobody", "move resume 7 --force", "settings set --other-topics west",
+		"settings set --device-topics default --other-topics cluster:west",
+	} {
+		g := newGateway(t, map[string][]answer{
+			"GET /v1/applications":    ok(client.ApplicationList{Items: []client.Application{billing, twin}}),
+			"GET /v1/applications/a1": ok(billing), "DELETE /v1/applications/b2": ok(written),
+			"POST /v1/moves/7/resume": ok(written), "PATCH /v1/settings": ok(written),
+		})
+		args := strings.Fields(line)
+		all.WriteString(transcript(g, args, run(t, []string{"TURNOUT_URL=" + g.URL}, "", args...)))
+	}
+	golden(t, "applications", all.String())
+}

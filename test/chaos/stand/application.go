@@ -1,0 +1,88 @@
+//go:build linux
+
+package stand
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/test/chaos/traffic"
+)
+
+// queueingConfig has mosquitto keep every message of an absent client.
+var queueingConfig = fmt.Sprintf("listener %d\nallow_anonymous true\nset_tcp_nodelay true\nmax_queued_messages 0\n",
+	mqttPort)
+
+// StartTraffic starts two Mosquitto clusters with devices, and applications that list them. The
+// caller closes the result.
+func (s *Stand) StartTraffic(ctx context.Context) (*traffic.Traffic, error) {
+	if err := os.WriteFile(filepath.Join(s.dir, "config", "queueing.conf"), []byte(queueingConfig), 0o644); err != nil {
+		return nil, err
+	}
+	first := []int{1, 2}
+	if err := errors.Join(each(first, func(n int) error { return s.addTrafficCluster(ctx, n) }), s.Settle(ctx)); err != nil {
+		return nil, err
+	}
+	var addresses []string
+	for _, g := range s.Gateways {
+		addresses = append(addresses, fmt.Sprintf("%s:%d", g.Address, applicationPort))
+	}
+	s.traffic = traffic.Start(ctx, addresses, fmt.Sprintf("%s:%d", s.proxy.address, applicationPort))
+	for _, n := range first {
+		s.traffic.AddDevices(fmt.Sprintf("%s:%d", s.proxy.address, mqttPort), listTrafficKeys(n), false)
+	}
+	if _, wrong := s.traffic.Judge(ctx); len(wrong) > 0 {
+		s.traffic.Close()
+		return nil, fmt.Errorf("applications before the first fault: %q", wrong)
+	}
+	return s.traffic, nil
+}
+
+// ExtendTraffic adds the third cluster of the applications.
+func (s *Stand) ExtendTraffic(ctx context.Context) error {
+	if s.traffic == nil {
+		return nil
+	}
+	if err := s.addTrafficCluster(ctx, 3); err != nil {
+		return err
+	}
+	s.traffic.AddDevices(fmt.Sprintf("%s:%d", s.proxy.address, mqttPort), listTrafficKeys(3), true)
+	return nil
+}
+
+func listTrafficKeys(n int) []string {
+	return []string{fmt.Sprintf("meter-%d-a", n), fmt.Sprintf("meter-%d-b", n)}
+}
+
+// addTrafficCluster returns when every gateway knows the devices of the cluster. One that did not would place them.
+func (s *Stand) addTrafficCluster(ctx context.Context, n int) error {
+	broker := &container{
+		name: fmt.Sprint("app-", n), address: s.address(26 + n), network: s.network, image: s.options.Around,
+		mounts:  []string{filepath.Join(s.dir, "config") + ":/config:ro"},
+		command: []string{"/mosquitto", "-c", "/config/queueing.conf"},
+	}
+	if err := broker.run(ctx); err != nil {
+		return err
+	}
+	return s.retry(ctx, "add cluster "+broker.name, func(api *client.Client) error {
+		_, err := api.PutCluster(ctx, broker.name, client.ClusterSpec{
+			Driver: "static", Weight: new(uint32),
+			Addresses: map[string]string{"n": fmt.Sprintf("%s:%d", broker.address, mqttPort)},
+		}, client.WriteOptions{})
+		everywhere := client.WriteOptions{WaitAll: true, WaitTimeout: apiTimeout}
+		for _, key := range listTrafficKeys(n) {
+			if err != nil {
+				break
+			}
+			var res client.WriteResult
+			if res, err = api.PutDevice(ctx, key, client.DevicePut{Cluster: broker.name}, everywhere); len(res.Lagging) > 0 {
+				err = fmt.Errorf("gateways lag: %v", res.Lagging)
+			}
+		}
+		return err
+	})
+}
