@@ -24,7 +24,8 @@ func (s *Stand) StartTraffic(ctx context.Context) (*traffic.Traffic, error) {
 		return nil, err
 	}
 	first := []int{1, 2}
-	if err := errors.Join(each(first, func(n int) error { return s.addTrafficCluster(ctx, n) }), s.Settle(ctx)); err != nil {
+	added := each(first, func(n int) error { return s.addTrafficCluster(ctx, n) })
+	if err := errors.Join(added, s.Settle(ctx)); err != nil {
 		return nil, err
 	}
 	var addresses []string
@@ -32,8 +33,8 @@ func (s *Stand) StartTraffic(ctx context.Context) (*traffic.Traffic, error) {
 		addresses = append(addresses, fmt.Sprintf("%s:%d", g.Address, applicationPort))
 	}
 	s.traffic = traffic.Start(ctx, addresses, fmt.Sprintf("%s:%d", s.proxy.address, applicationPort))
-	for _, n := range first {
-		s.traffic.AddDevices(fmt.Sprintf("%s:%d", s.proxy.address, mqttPort), listTrafficKeys(n), false)
+	for _, n := range first { // new as well, but all streams flow before the first fault
+		s.traffic.AddDevices(fmt.Sprintf("%s:%d", s.proxy.address, mqttPort), listTrafficKeys(n), true)
 	}
 	if _, wrong := s.traffic.Judge(ctx); len(wrong) > 0 {
 		s.traffic.Close()

@@ -51,8 +51,8 @@ func Start(ctx context.Context, addresses []string, balancer string) *Traffic {
 	return t
 }
 
-// AddDevices connects devices that exchange messages with every application. newCluster says that their cluster was
-// added after the applications had subscribed.
+// AddDevices connects devices that exchange messages with every application. newCluster says that their cluster may
+// not have the subscriptions of the applications yet.
 func (t *Traffic) AddDevices(address string, keys []string, newCluster bool) {
 	for i, key := range keys {
 		down := "devices/" + key + "/down"
