@@ -20,7 +20,7 @@ import (
 )
 
 // batchSize keeps a command with the longest keys within the size of a log entry.
-const batchSize = 500 << 10 / (fsm.MaxKeyBytes + 16)
+const batchSize = fsm.MaxCommandBytes / (fsm.MaxKeyBytes + 16)
 
 // Log is the replicated log.
 type Log interface {

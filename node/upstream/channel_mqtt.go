@@ -155,6 +155,9 @@ func (p *mqttPool) connect(ctx context.Context, key mqttKey, receive func(driver
 		return nil, driver.Reject("the channel's credential is not usable: " + err.Error())
 	}
 	config, err := p.tlsConfig(key)
+	if errors.Is(err, cause.ErrClientCertificate) {
+		return nil, driver.Reject(err.Error())
+	}
 	if err != nil {
 		return nil, driver.Reject("the nodes' tls.ca is not usable: " + err.Error())
 	}
@@ -187,16 +190,11 @@ func (p *mqttPool) tlsConfig(key mqttKey) (*tls.Config, error) {
 	if !key.secure {
 		return nil, nil
 	}
-	roots, err := p.o.Guard.CAs.Read(key.tls.CA)
+	config, err := p.o.Guard.CAs.TLSConfig(key.tls, key.address)
 	if err != nil {
 		return nil, err
 	}
-	key.tls.CA = "" // read above
-	config, err := dial.TLSConfig(&key.tls, key.address)
-	if err != nil {
-		return nil, err
-	}
-	config.RootCAs = cmp.Or(roots, p.roots)
+	config.RootCAs = cmp.Or(config.RootCAs, p.roots)
 	return config, nil
 }
 

@@ -110,8 +110,10 @@ func (d *double) answerHTTP(w http.ResponseWriter, r *http.Request, s dialect, f
 		body = list(running(1, 4))
 	case fault == "empty":
 		body = list()
-	case first && (fault == "shrunken" || fault == "left"):
+	case first && (fault == "shrunken" || fault == "left" || fault == "left, and one stopped"):
 		body = list(running(1, 1))
+	case fault == "left, and one stopped":
+		body = list(running(2, 2), formatEntries(s.stopped, 3, 3))
 	case fault == "left":
 		body = list(running(2, 3))
 	case fault == "paged":

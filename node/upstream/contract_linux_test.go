@@ -111,6 +111,7 @@ func TestOneURLIsEnough(t *testing.T) {
 				}
 				p.awaitStates(t, "", "up up up")
 			}
+			p.awaitStates(t, "left, and one stopped", "suspect up down")
 			p.fault.Store("strangers")
 			if err := p.loop.poll(t.Context()); err == nil {
 				t.Errorf("another cluster at the nodes' addresses is believed: %s", p.log.nodes("west"))

@@ -109,3 +109,23 @@ func TestRabbitMQNodesOnOneHost(t *testing.T) {
 		t.Errorf("%+v", n)
 	}
 }
+
+// The configured URL may be an alias of the node that left, and a firewall may hide the others.
+func TestOrderOfManagementURLs(t *testing.T) {
+	_, port, _ := strings.Cut(refusing(t), ":")
+	alias, node := "http://lb.test:"+port+"/x", "http://127.0.0.1:"+port+"/x"
+	c := stored(fsm.DriverEMQX, "127.0.0.1/up b/down")
+	c.Spec.ManagementURLs = []string{alias}
+	h := driver.NewHTTPClient(loopback(t))
+	t.Cleanup(h.Close)
+	expectOrder := func(when, first, second string) {
+		if got := strings.Join(h.SpecOf(c).ManagementURLs, " "); got != first+" "+second {
+			t.Errorf("%s: %s", when, got)
+		}
+	}
+	expectOrder("at first", alias, node)
+	c.Nodes[1].State = fsm.NodeSuspect
+	expectOrder("after a node left", node, alias)
+	_, _ = h.Do(t.Context(), &c.Spec, http.MethodGet, node, nil)
+	expectOrder("after a failed connection", alias, node)
+}

@@ -15,7 +15,8 @@ func lacksStoredNode(answer []Member, stored []fsm.Node) bool {
 // mergeAnswers makes one member list of what several nodes of a cluster answered. They may disagree for two reasons:
 //
 //   - A node that left the cluster still answers, and lists itself alone. So the largest side counts: the answer with the most
-//     running nodes, first among the stored ones, then among all. If both are equal, the earlier answer counts.
+//     running nodes, first among the stored ones, then among all. If both are equal, stopped members count too,
+//     because a node that left has none. Then the earlier answer counts.
 //   - A node leaves out another one that did not reply to it in time. So members that the chosen answer lacks are taken from the
 //     others on its side, which are those that list one of the same running nodes.
 func mergeAnswers(answers [][]Member, stored []fsm.Node) []Member {
@@ -26,7 +27,7 @@ func mergeAnswers(answers [][]Member, stored []fsm.Node) []Member {
 	chosen := slices.MaxFunc(answers, func(a, b []Member) int { // the first of equal ones
 		knownA, allA := countRunning(a, known)
 		knownB, allB := countRunning(b, known)
-		return cmp.Or(cmp.Compare(knownA, knownB), cmp.Compare(allA, allB))
+		return cmp.Or(cmp.Compare(knownA, knownB), cmp.Compare(allA, allB), cmp.Compare(len(a), len(b)))
 	})
 	out := slices.Clone(chosen)
 	for _, a := range answers {

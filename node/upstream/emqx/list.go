@@ -18,8 +18,8 @@ const (
 	scanPrefix = "scan:"
 )
 
-// ListClients implements driver.ClientLister. It prefers /clients_v2 (since 5.7), whose cursor costs the broker the
-// same for every page and skips nobody when other clients leave.
+// ListClients implements driver.ClientLister. It prefers /clients_v2 (since 5.7), because numbered pages
+// shift when clients leave.
 func (d restAPI) ListClients(ctx context.Context, cursor string) (driver.ClientPage, error) {
 	query := url.Values{"limit": {strconv.Itoa(clientsPerPage)}}
 	position, scanning := strings.CutPrefix(cursor, scanPrefix)
