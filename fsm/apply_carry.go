@@ -139,7 +139,7 @@ func (t *Topology) editSession(devices *deviceTable, c *SessionChange) (e sessio
 	}
 	for i := range s.Left {
 		if l := &s.Left[i]; t.SharesSessions(l.Place, c.Left) {
-			if c.Outcome != 0 {
+			if c.Outcome != 0 && (l.Outcome.Waiting() || !c.Outcome.Waiting()) { // two connections may report in any order
 				l.Outcome = c.Outcome
 			}
 			if c.Retained != 0 {

@@ -21,10 +21,15 @@ func BenchmarkSessionMemory(b *testing.B) {
 			for i := range batch {
 				key := string(fleetKey(nil, from+i))
 				bind.Bindings = append(bind.Bindings, Binding{Key: DeviceKey(key), Cluster: at.Cluster, Node: at.Node})
-				c := w.connect(DeviceKey(key), node, "devices/"+key+"/cmd", "devices/"+key+"/config", "all/#")
-				notes.Changes = append(notes.Changes, c.Changes...)
+				c := SessionChange{Owner: SessionOwner{Key: DeviceKey(key)}, At: at, Connect: true, Reset: node == "w1"}
+				if c.Reset {
+					c.Subscribe = []Subscription{{Filter: "devices/" + key + "/cmd", Options: 1}, {Filter: "all/#"}}
+				}
+				notes.Changes = append(notes.Changes, c)
 			}
-			w.must(bind, notes)
+			if w.must(bind); w.Topology().CarriesSessions() {
+				w.applyNoteSessions(notes) // without the encoding, which leaves nothing behind
+			}
 		}
 	}
 	measure := func(clusters ...ClusterName) (noted, moved float64) {

@@ -108,6 +108,7 @@ func TestSessionsFollowMoveAndRevert(t *testing.T) {
 	w.wantCarried("1 not_connected, 3 in_progress")
 	w.finish("d0", "w1", CarryDone)
 	w.finish("d1", "w1", CarryDone)
+	w.finish("d1", "w1", CarryInterrupted)
 	w.finish("d2", "w1", CarryRefused)
 	w.wantCarried("1 not_connected, 1 refused, 2 carried")
 	w.wantSources("d0", "e1")

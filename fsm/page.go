@@ -130,8 +130,18 @@ func (p page) sparse() bool { return p.number(pageHoles) > p.used()/4 }
 
 // with returns a page of the records of p, in the same order, and room for one of size more, in a slab of its own without holes.
 func (p page) with(gen uint64, size int) page {
+	return p.copyInto(newPage(gen, p.depth(), p.n(), p.used()-p.number(pageHoles), size))
+}
+
+// withLittleRoom is with for a page whose records grow by a few bytes each. A spare quarter would cost more than they do.
+func (p page) withLittleRoom(gen uint64, size int) page {
+	live := p.used() - p.number(pageHoles)
+	return p.copyInto(allocatePage(gen, p.depth(), p.n()+1, live+size+live/16))
+}
+
+// copyInto fills the empty page q with the records of p, and returns it.
+func (p page) copyInto(q page) page {
 	n, used, holes := p.n(), p.used(), p.number(pageHoles)
-	q := newPage(gen, p.depth(), n, used-holes, size)
 	if holes == 0 && p.width() == q.width() {
 		copy(q[pageHead:], p.tags())
 		copy(q.offsets(), p.offsets()[:n*p.width()])
@@ -151,7 +161,10 @@ func (p page) with(gen uint64, size int) page {
 // a page gets two larger slabs. The slab is as large as the allocator makes it anyway, and its room for tags and offsets is in proportion to
 // the records.
 func newPage(gen uint64, depth uint8, n, live, size int) page {
-	n, live = n+1+n/4, live+size+live/4
+	return allocatePage(gen, depth, n+1+n/4, live+size+live/4)
+}
+
+func allocatePage(gen uint64, depth uint8, n, live int) page {
 	width := narrowOffset
 	// A narrow page has at most 32 KiB of records, half as much in front of them, and a rounding of 8 KiB: less than two bytes can tell of.
 	if live > 1<<15 {

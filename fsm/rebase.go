@@ -86,6 +86,13 @@ func (o Rebase) topology(from *Topology) *Topology {
 	return t
 }
 
+const restoreOperation = "restore backup"
+
+// RestoredAfter reports whether the history has the restore of a backup behind an index.
+func (t *Tables) RestoredAfter(index uint64) bool {
+	return slices.ContainsFunc(t.Changes(index, MaxChanges), func(c Change) bool { return c.Operation == restoreOperation })
+}
+
 func (o Rebase) history(p *pinned) changeLog {
 	log := o.Changes.log
 	if len(log.entries) == 0 {
@@ -94,7 +101,7 @@ func (o Rebase) history(p *pinned) changeLog {
 	if o.Author == nil {
 		return log
 	}
-	c := Change{Seq: o.Index, Author: *o.Author, Operation: "restore backup"}
+	c := Change{Seq: o.Index, Author: *o.Author, Operation: restoreOperation}
 	var d differ
 	d.add("index", strconv.FormatUint(o.Onto.Index, 10), strconv.FormatUint(p.index, 10))
 	d.fill(&c)

@@ -184,6 +184,10 @@ func (t *deviceTable) write(l located, key DeviceKey, r row) {
 	}
 	t.sum += r.sum(key)
 	t.counts.move(l.row.cluster, r.cluster)
+	if r.sessions != "" && l.at >= 0 && !p.fits(l.at, len(record)) {
+		p = p.withLittleRoom(t.gen, len(record))
+		t.replace(s, l.hash, p)
+	}
 	t.place(s, l.hash, p, l.at, record)
 	t.sessions.replaceRow(&l.row, &r) // last, so that readers of the old row still find its set
 }

@@ -20,3 +20,19 @@ func (n *Node) hasSessionAt(key fsm.DeviceKey, at fsm.Place) bool {
 	sessions, _ := n.gateway.ListSessions(proxy.SessionFilter{Key: key, Cluster: at.Cluster, Node: at.Node}, 0, 1)
 	return len(sessions) > 0
 }
+
+// listConnections yields the devices that are connected through this gateway, with their places.
+func (n *Node) listConnections(yield func(fsm.SessionOwner, fsm.Place) bool) {
+	for after := uint64(0); ; {
+		page, next := n.gateway.ListSessions(proxy.SessionFilter{}, after, fsm.MaxBatch)
+		for _, s := range page {
+			owner := fsm.SessionOwner{Key: s.Key, Tenant: s.Tenant, ClientID: s.ClientID}
+			if !yield(owner, fsm.Place{Cluster: s.Cluster, Node: s.Node}) {
+				return
+			}
+		}
+		if after = next; next == 0 {
+			return
+		}
+	}
+}

@@ -247,6 +247,7 @@ func (n *Node) Open(ctx context.Context) error {
 	}
 	n.serving.Store(true)
 	n.wg.Go(func() { n.fleet.RememberSeries(duties, newFigures(n.gateway.Figures, n.tables.Index).sample) })
+	n.wg.Go(func() { n.ledger.FollowRestores(duties, n.listConnections) })
 	n.wg.Go(func() { n.watchIdentity(duties) })
 	n.wg.Go(func() { followLoads(duties, n.tables, n.fleet.ClusterSessions, n.gateway.SetClusterLoads) })
 	n.wg.Go(func() { n.fleet.RunEvents(duties) })

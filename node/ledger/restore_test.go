@@ -1,0 +1,50 @@
+package ledger
+
+import (
+	"bytes"
+	"io"
+	"maps"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+type backupSink struct {
+	raft.DiscardSnapshotSink
+	saved bytes.Buffer
+}
+
+func (s *backupSink) Write(b []byte) (int, error) { return s.saved.Write(b) }
+
+func TestConnectedSessionOutlivesARestore(t *testing.T) {
+	simulate(t, func(w *world) {
+		must := func(err error) {
+			if err != nil {
+				w.t.Fatal(err)
+			}
+		}
+		w.Write(&fsm.RaiseFeatures{Level: fsm.LatestFeatures})
+		go w.FollowRestores(w.t.Context(), maps.All(map[fsm.SessionOwner]fsm.Place{pump: east}))
+		w.settle()
+		w.AddGateway(1)
+		if w.settle().At != west {
+			w.t.Fatal("a change that is no restore switched the session")
+		}
+		var backup backupSink
+		snapshot, err := w.Snapshot()
+		must(err)
+		must(snapshot.Persist(&backup))
+		w.arrive(east)
+		w.settle()
+
+		var rebased bytes.Buffer
+		_, err = fsm.Rebase{Onto: w.Topology(), Index: w.Index() + 1, Author: &fsm.Author{}}.Copy(&backup.saved, &rebased)
+		must(err)
+		must(w.Restore(io.NopCloser(&rebased)))
+		if s := w.settle(); s.At != east {
+			w.t.Fatalf("messages go to %v, and the device is at %v", s.At, east)
+		}
+	})
+}
