@@ -33,14 +33,16 @@ var byteOrderMark = []byte("\ufeff")
 // Import and export lie beside /v1/devices/, not below it: there, every name is a device key.
 func (a *API) registerBulk() {
 	in := op("import-devices", http.MethodPost, "/v1/devices:import",
-		"Import devices from lines of JSON or CSV; fields that a line leaves out stay as they are; "+
+		"Import devices from lines of JSON, CSV or a workbook; fields that a line leaves out stay as they are; "+
 			"if a line is wrong, nothing is written; no session is closed")
 	in.RequestBody = &huma.RequestBody{
 		Required:    true,
 		Description: "Lines of {key, cluster, pin, pin_strict, blocked}, each at most 8 KiB; batches have up to 1000 lines and 256 KiB",
 		Content: map[string]*huma.MediaType{
-			ndjson:   {Schema: &huma.Schema{Type: huma.TypeString}},
-			csvMedia: {Schema: &huma.Schema{Type: huma.TypeString}},
+			ndjson:    {Schema: &huma.Schema{Type: huma.TypeString}},
+			xlsxMedia: {Schema: &huma.Schema{Type: huma.TypeString, Format: "binary"}},
+			fileMedia: {Schema: &huma.Schema{Type: huma.TypeString, Format: "binary"}},
+			csvMedia:  {Schema: &huma.Schema{Type: huma.TypeString}},
 		},
 	}
 	register(a, RoleOperate, in, a.importDevices)
@@ -65,6 +67,9 @@ type importInput struct {
 	DryRun       bool   `query:"dry_run" doc:"true: change nothing, and count what the import would do"`
 	Encoding     string `query:"encoding" doc:"Encoding of a CSV list, such as windows-1252; found by itself where it is certain"`
 	Separator    string `query:"separator" doc:"Separator of a CSV list; found by itself"`
+	KeyColumn    string `query:"key_column" doc:"Column with the device keys; unknown columns are then ignored"`
+	Cluster      string `query:"cluster" doc:"Cluster of the rows that name none"`
+	Sheet        string `query:"sheet" doc:"Sheet of a workbook that has several"`
 	SkipRejected bool   `query:"skip_rejected" doc:"true: write the other rows although some are rejected"`
 	Stream       bool   `query:"stream" doc:"true: write lines of JSON as they arrive, up to the first bad batch"`
 	request      *http.Request
@@ -79,19 +84,24 @@ func (in *importInput) Resolve(ctx huma.Context) []error {
 
 func (a *API) importDevices(ctx context.Context, in *importInput) (*answer[client.ImportResult], error) {
 	media, parameters, err := mime.ParseMediaType(in.request.Header.Get("Content-Type"))
-	if err != nil || media != ndjson && media != csvMedia {
-		return nil, fieldProblem(http.StatusUnsupportedMediaType, client.CodeMediaType, "header.Content-Type", "must be "+ndjson+" or "+csvMedia)
+	if err != nil || media != ndjson && media != csvMedia && media != xlsxMedia && media != fileMedia {
+		return nil, fieldProblem(http.StatusUnsupportedMediaType, client.CodeMediaType, "header.Content-Type",
+			"must be "+ndjson+" or "+csvMedia+", or "+fileMedia+" for a list in any other format")
 	}
 	wait, p := in.timeout()
 	if p != nil {
 		return nil, p
 	}
 	im := importer{api: a, writer: in.writer, dry: in.DryRun, skipRejected: in.SkipRejected, stream: in.Stream}
-	if in.Stream && (media == csvMedia || in.SkipRejected) {
-		return nil, unprocessable("query.stream", "cannot be combined with CSV or skip_rejected")
+	detect := media != ndjson || in.KeyColumn != "" || in.Cluster != "" || in.Sheet != ""
+	if in.Stream && (detect || in.SkipRejected) {
+		return nil, unprocessable("query.stream", "cannot be combined with CSV, key_column, cluster or skip_rejected")
 	}
-	if media == csvMedia {
-		im.csv = &devicelist.Options{Encoding: in.Encoding, Charset: parameters["charset"]}
+	if detect {
+		im.csv = &devicelist.Options{
+			Encoding: in.Encoding, Charset: parameters["charset"],
+			KeyColumn: in.KeyColumn, Cluster: in.Cluster, Sheet: in.Sheet,
+		}
 		if im.csv.Separator, err = devicelist.ParseSeparator(in.Separator); err != nil {
 			drain(in.writer, in.request.Body)
 			return nil, unprocessable("query.separator", err.Error())

@@ -7,7 +7,11 @@ import (
 )
 
 const (
-	csvMedia = "text/csv"
+	csvMedia  = "text/csv"
+	xlsxMedia = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"
+	fileMedia = "application/octet-stream"
+	// maxWorkbook limits an unpacked workbook, which shares the memory of the gateway's sessions.
+	maxWorkbook = 32 << 20
 	// maxLists is how many CSV lists and lists of moves are read at once.
 	maxLists = 2
 )
@@ -15,6 +19,8 @@ const (
 // openCSV notes what is wrong with the text of a list, and returns its other rows as lines of JSON.
 func (im *importer) openCSV(file io.ReadSeeker) (lineSource, *problem) {
 	options := *im.csv
+	options.Identity = func() string { return im.api.tables.Topology().Settings.Identity }
+	options.MaxWorkbookBytes = maxWorkbook
 	options.Clusters = []string{}
 	for _, c := range im.api.tables.Topology().Clusters {
 		options.Clusters = append(options.Clusters, string(c.Name))

@@ -56,7 +56,7 @@ func (l *List) Check() (*Report, error) {
 		}
 		report.Devices++
 		keys.Add(row.Device.Key)
-		if l.Form.Format == CSV && !row.keptKey {
+		if (l.Form.Format == CSV || l.Form.Format == XLSX) && !row.keptKey {
 			rounded.add(row.Device.Key, row.Line)
 			for i := range changed {
 				changed[i].add(Ordinary(row.Device.Key), row.Line)
@@ -68,10 +68,11 @@ func (l *List) Check() (*Report, error) {
 			report.Warnings[i].Message += fmt.Sprintf(" (%d such rows)", rows)
 		}
 	}
+	report.Warnings = slices.Concat(l.notes, report.Warnings)
 	if err := cmp.Or(rounded.err(), changed[0].err(), changed[1].err()); err != nil {
 		return nil, err
 	}
-	if l.Form.Format == CSV && !l.keysOnly {
+	if l.Form.Format != NDJSON && !l.options.KeysOnly {
 		l.repeated = keys.hashes()
 	}
 	if len(l.repeated) > 0 {
@@ -86,10 +87,13 @@ func (l *List) Check() (*Report, error) {
 
 // unknownColumns lists the columns with a name that means nothing to a gateway, and those that are there twice.
 func (l *List) unknownColumns() (out []client.ListProblem) {
+	if l.Form.Format == JSON {
+		return nil // each entry has its own members
+	}
 	for i, name := range l.header.names {
 		original := clean(l.header.original[i])
 		switch {
-		case name == "" && original != "":
+		case name == "" && original != "" && !l.foreign:
 			out = append(out, client.ListProblem{Line: l.header.line, Column: strconv.Itoa(i + 1), Value: short(original), Message: "the column is not known"})
 		case name != "" && slices.Contains(l.header.names[:i], name):
 			out = append(out, client.ListProblem{Line: l.header.line, Column: name, Value: short(original), Message: "the column is there twice"})

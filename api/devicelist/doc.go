@@ -1,5 +1,5 @@
-// Package devicelist reads lists of devices as people have them: CSV from spreadsheets in any usual encoding and with any usual separator, and
-// NDJSON as the gateway exports it.
+// Package devicelist reads lists of devices as people have them: CSV in any usual encoding and with any separator,
+// .xlsx workbooks, NDJSON as the gateway exports it, and the JSON and printed lists of other systems.
 //
 // [Open] reads the whole input once to find its form: encoding, separator, and the row that holds the header. [List.Rows] then yields one row
 // after the other, each with its line in the file and with what is wrong in it, and [List.Check] judges the whole list, duplicates included.
@@ -7,4 +7,5 @@
 // Keys are taken as written; where a row has two readings, the report warns and says which one counts.
 //
 // Memory does not grow with the list, but for 8 bytes a device that Check needs to find duplicates.
+// Only a workbook is held in memory, up to [Options.MaxWorkbookBytes].
 package devicelist

@@ -126,14 +126,12 @@ func unicodeForm(head []byte) (namedEncoding, bool) {
 // binaryKind says what to do about a file that is no text at all.
 func binaryKind(head []byte) string {
 	switch {
-	case bytes.HasPrefix(head, []byte("PK\x03\x04")):
-		return "this is a workbook or another ZIP archive; save the table as CSV UTF-8 first"
 	case bytes.HasPrefix(head, []byte("\xd0\xcf\x11\xe0")):
-		return "this is an old Excel workbook; save the table as CSV UTF-8 first"
+		return "this is an old Excel workbook, or one with a password; save the table as .xlsx without one, or as CSV UTF-8"
 	case bytes.HasPrefix(head, []byte("\x1f\x8b")), bytes.HasPrefix(head, []byte("\x28\xb5\x2f\xfd")):
 		return "this file is compressed; unpack it first, for example: zcat FILE | turnout device import -"
 	case bytes.HasPrefix(head, []byte("%PDF")):
-		return "this is a PDF document; a device list is CSV or NDJSON"
+		return "this is a PDF document; a device list is CSV, .xlsx or JSON"
 	}
 	return ""
 }
@@ -143,6 +141,9 @@ func foreignWords(in *bufio.Reader) (words []word, valid int, err error) {
 	seen := map[string]bool{}
 	for line := 1; ; line++ {
 		text, err := in.ReadSlice('\n')
+		if errors.Is(err, bufio.ErrBufferFull) {
+			text = completeRune(bytes.Clone(text), in)
+		}
 		switch {
 		case ascii(text):
 		case utf8.Valid(text):
@@ -163,11 +164,23 @@ func foreignWords(in *bufio.Reader) (words []word, valid int, err error) {
 		case errors.Is(err, io.EOF):
 			return words, valid, nil
 		case errors.Is(err, bufio.ErrBufferFull):
-			return nil, 0, fmt.Errorf("line %d has more than %d bytes", line, in.Size())
+			line-- // JSON may be one line of any length
 		case err != nil:
 			return nil, 0, err
 		}
 	}
+}
+
+// completeRune appends the rest of the UTF-8 character in which a piece of text ends.
+func completeRune(text []byte, in *bufio.Reader) []byte {
+	next, _ := in.Peek(utf8.UTFMax - 1)
+	n := 0
+	for n < len(next) && !utf8.RuneStart(next[n]) {
+		n++
+	}
+	text = append(text, next[:n]...)
+	_, _ = in.Discard(n)
+	return text
 }
 
 // isSeparator is for text of any code page. "|" is not among them: it can be the second byte of an Asian character.

@@ -2,34 +2,42 @@ package devicelist
 
 import (
 	"bufio"
-	"encoding/csv"
 	"errors"
 	"fmt"
-	"io"
 	"regexp"
 	"slices"
 	"strings"
-	"unicode/utf8"
 )
 
 // Form is how a list is written.
 type Form struct {
-	Format    string // "csv" or "ndjson"
+	Format    string // one of the formats below
 	Encoding  string // as browsers name it, such as "utf-8" or "windows-1252"
 	Separator rune   // of CSV
-	Header    int    // line of the header, for CSV
+	Header    int    // line of the header, for tables
+	Sheet     string // of a workbook
 }
 
 // Formats.
 const (
-	CSV    = "csv"
-	NDJSON = "ndjson"
+	CSV     = "csv"
+	NDJSON  = "ndjson"
+	JSON    = "json" // an array, also in an envelope, or the objects of another system
+	XLSX    = "xlsx"
+	Printed = "printed" // the text output of a command
 )
 
 // String is for people.
 func (f Form) String() string {
-	if f.Format == NDJSON {
-		return "NDJSON, " + f.Encoding
+	switch {
+	case f.Format == NDJSON || f.Format == JSON:
+		return strings.ToUpper(f.Format) + ", " + f.Encoding
+	case f.Format == XLSX:
+		return "a workbook, sheet " + quote(f.Sheet)
+	case f.Format == Printed:
+		return "the output of a command, " + f.Encoding
+	case f.Header == 0:
+		return fmt.Sprintf("CSV, %s, separated by %s, without a header", f.Encoding, separatorName(f.Separator))
 	}
 	return fmt.Sprintf("CSV, %s, separated by %s, header in line %d", f.Encoding, separatorName(f.Separator), f.Header)
 }
@@ -72,64 +80,6 @@ type header struct {
 
 // keyColumn returns the index of the column with the device keys.
 func (h header) keyColumn() int { return slices.Index(h.names, "key") }
-
-// findHeader reads up to the row that has a column named key. given is the separator if the caller knows it, else 0.
-func findHeader(in *bufio.Reader, given rune) (header, error) {
-	var first string
-	for line := 1; line <= maxTitle; line++ {
-		text, err := readLine(in)
-		if err != nil && !errors.Is(err, io.EOF) {
-			return header{}, fmt.Errorf("line %d: %w", line, err)
-		}
-		if m := separatorLine.FindStringSubmatch(text); m != nil && given == 0 {
-			given, _ = utf8.DecodeRuneInString(m[1])
-		} else if h, ok := headerIn(text, given); ok {
-			h.line = line
-			return h, nil
-		}
-		if first == "" {
-			first = strings.TrimSpace(text)
-		}
-		if errors.Is(err, io.EOF) {
-			break
-		}
-	}
-	if first == "" {
-		return header{}, errors.New("the list is empty")
-	}
-	return header{}, noHeader(first)
-}
-
-// noHeader is the error of a table without a header. It holds the first row.
-type noHeader string
-
-func (h noHeader) Error() string {
-	return fmt.Sprintf("no row names a column key; rename the column that has the device keys to key; the other columns of a device list are %s; the file begins with %s", strings.Join(Columns[1:], ", "), quote(string(h)))
-}
-
-// headerIn splits a line by each separator until one gives a column named key.
-func headerIn(text string, given rune) (header, bool) {
-	try := separators
-	if given != 0 {
-		try = []rune{given}
-	}
-	for _, separator := range try {
-		in := csv.NewReader(strings.NewReader(text))
-		in.Comma, in.TrimLeadingSpace, in.LazyQuotes = separator, separator != '\t', true
-		cells, err := in.Read()
-		if err != nil {
-			continue
-		}
-		h := header{separator: separator, original: cells}
-		for _, c := range cells {
-			h.names = append(h.names, columnOf(c))
-		}
-		if slices.Contains(h.names, "key") {
-			return h, true
-		}
-	}
-	return header{}, false
-}
 
 // columnOf returns which column a cell of the header names: in any letter case, with spaces or hyphens in place of the underscore.
 func columnOf(cell string) string {

@@ -49,8 +49,8 @@ func (l *List) checkKeyColumn() error {
 		}
 		if secrets || name == "key" || deviceHeading.MatchString(name) || i < keyAt && idHeading.MatchString(name) {
 			return fmt.Errorf("line %d: the devices may be in column %d, %s, and column %d, %s, may hold secrets; "+
-				"name the column of the devices key, and delete the other one",
-				h.line, i+1, quote(title), keyAt+1, quote(h.original[keyAt]))
+				askForColumn,
+				max(h.line, 1), i+1, quote(title), keyAt+1, quote(h.original[keyAt]))
 		}
 	}
 	return nil
@@ -74,8 +74,8 @@ func (l *List) checkFirstKey(hasRecord func(key string) bool) error {
 	if !suspect || hasRecord(first) {
 		return nil
 	}
-	return fmt.Errorf("the list begins with %s, which looks like a heading; replace it with the word key, "+
-		"or put a line with the word key above it if it is a device", quote(first))
+	return fmt.Errorf("the list begins with %s, which looks like a heading; "+askForColumn+
+		", or put a line with the word key above it if it is a device", quote(first))
 }
 
 // isHeading reports whether a line is a usual name of a column.

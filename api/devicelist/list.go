@@ -27,6 +27,17 @@ type Options struct {
 	Clusters []string
 	// HasRecord reports whether a device is known. With KeysOnly it helps to tell a heading from a key. It may be nil.
 	HasRecord func(key string) bool
+
+	// KeyColumn names the column with the device keys, and lets the list have unknown columns. For a table without a
+	// header it is a number from 1, or [EveryColumn]. In JSON it may be a path such as ids.device_id.
+	KeyColumn string
+	// Identity returns the identity template. Unless that is the default, a column of client identifiers has to be
+	// named. It may be nil.
+	Identity func() string
+	Cluster  string // of the rows that name none
+	Sheet    string // of a workbook that has several
+	// MaxWorkbookBytes limits the unpacked size of a workbook, which is read into memory. 0 means 512 MiB.
+	MaxWorkbookBytes int64
 }
 
 // List is a list of devices whose form is known. It reads its input anew for each pass.
@@ -36,12 +47,15 @@ type List struct {
 	in        io.ReadSeeker
 	encoding  namedEncoding
 	header    header
-	keysOnly  bool
-	separated bool            // the caller has named the separator
-	clusters  map[string]bool // nil: any
-	sound     bool            // Check found nothing
-	tidied    bool            // a pass has read something in another way than it is written
-	repeated  map[uint64]bool // hashes of keys that come more than once, after Check
+	options   Options
+	readRows  func(*bufio.Reader, func(Row, error) bool) // makes one pass in the list's format
+	notes     []client.ListProblem                       // warnings about the whole list
+	foreign   bool                                       // another system wrote the list, so unknown columns are ignored
+	separated bool                                       // the caller has named the separator
+	clusters  map[string]bool                            // nil: any
+	sound     bool                                       // Check found nothing
+	tidied    bool                                       // a pass has read something in another way than it is written
+	repeated  map[uint64]bool                            // hashes of keys that come more than once, after Check
 }
 
 // Row is one device of a list.
@@ -57,47 +71,65 @@ type Row struct {
 
 // Open reads the input once and finds its form. Errors say what to change in the file, or which option to give.
 func Open(in io.ReadSeeker, o Options) (*List, error) {
-	l := &List{in: in, keysOnly: o.KeysOnly, separated: o.Separator != 0}
+	o.Cluster, o.KeyColumn = strings.ToLower(clean(o.Cluster)), clean(o.KeyColumn)
+	l := &List{in: in, options: o, separated: o.Separator != 0}
 	if o.Clusters != nil {
 		l.clusters = map[string]bool{}
 		for _, name := range o.Clusters {
 			l.clusters[name] = true
 		}
 	}
-	var err error
-	if o.Encoding != "" {
-		l.encoding, err = lookup(o.Encoding)
-	} else if _, err = in.Seek(0, io.SeekStart); err == nil {
-		l.encoding, err = detect(in, o.Charset)
+	if o.Cluster != "" && l.clusters != nil && !l.clusters[o.Cluster] {
+		return nil, fmt.Errorf("there is no cluster %s", quote(o.Cluster))
 	}
-	if err != nil {
-		return nil, err
-	}
-	text, err := l.text()
-	if err != nil {
-		return nil, err
-	}
-	l.Form = Form{Format: NDJSON, Encoding: l.encoding.name}
-	if json, err := startsJSON(text); err != nil || json {
-		return l, err
-	}
-	if l.header, err = findHeader(text, o.Separator); err != nil {
-		var first noHeader
-		if !o.KeysOnly || !errors.As(err, &first) || strings.ContainsAny(string(first), string(separators)) {
-			return nil, err
-		}
-		l.header = header{separator: ',', names: []string{"key"}, original: []string{""}}
-	}
-	l.Form = Form{Format: CSV, Encoding: l.encoding.name, Separator: l.header.separator, Header: l.header.line}
-	if l.header.line == 0 {
-		err = l.checkFirstKey(o.HasRecord)
-	} else {
-		err = l.checkKeyColumn()
-	}
-	if err != nil {
+	if err := l.findForm(); err != nil {
 		return nil, err
 	}
 	return l, nil
+}
+
+// findForm finds format, encoding and columns.
+func (l *List) findForm() error {
+	magic, err := readStart(l.in, len(zipMagic))
+	switch o := &l.options; {
+	case err != nil:
+		return fmt.Errorf("read device list: %w", err)
+	case string(magic) == zipMagic:
+		return l.openWorkbook()
+	case o.Sheet != "":
+		return errors.New("a sheet is named, but the file is not an .xlsx workbook")
+	case o.Encoding != "":
+		l.encoding, err = lookup(o.Encoding)
+	default:
+		l.encoding, err = detect(l.in, o.Charset)
+	}
+	if err != nil {
+		return err
+	}
+	l.Form.Encoding = l.encoding.name
+	text, err := l.text()
+	if err != nil {
+		return err
+	}
+	switch first, isJSON, err := startsJSON(text); {
+	case err != nil:
+		return err
+	case isJSON:
+		return l.openJSON(text, first)
+	}
+	return l.openTable(text)
+}
+
+// readStart returns up to n bytes from the start of a file, and rewinds it.
+func readStart(in io.ReadSeeker, n int) ([]byte, error) {
+	if _, err := in.Seek(0, io.SeekStart); err != nil {
+		return nil, err
+	}
+	start, err := io.ReadAll(io.LimitReader(in, int64(n)))
+	if err == nil {
+		_, err = in.Seek(0, io.SeekStart)
+	}
+	return start, err
 }
 
 // text returns the whole input as UTF-8 with "\n" between lines.
@@ -118,25 +150,23 @@ func (l *List) text() (*bufio.Reader, error) {
 	return bufio.NewReaderSize(&lineEnds{from: from}, maxRecord), nil
 }
 
-// startsJSON looks at the first line that says something. An empty list counts as JSON.
-func startsJSON(in *bufio.Reader) (bool, error) {
+// startsJSON returns the first line that says something. An empty list counts as JSON.
+func startsJSON(in *bufio.Reader) (first []byte, isJSON bool, err error) {
 	head, err := in.Peek(in.Size())
 	if err != nil && !errors.Is(err, io.EOF) {
-		return false, fmt.Errorf("read device list: %w", err)
+		return nil, false, fmt.Errorf("read device list: %w", err)
 	}
 	for line := range bytes.Lines(head) {
 		switch line = bytes.TrimSpace(line); {
 		case len(line) == 0 || remark(line):
-		case line[0] == '[':
-			return false, errors.New("this is a JSON array, and a device list has one object per line; convert the file with: jq -c '.[]' FILE")
 		default:
-			return line[0] == '{', nil
+			return bytes.Clone(line), line[0] == '{' || line[0] == '[', nil
 		}
 	}
 	if len(head) == in.Size() {
-		return false, errors.New("the list begins with nothing but white space")
+		return nil, false, errors.New("the list begins with nothing but white space")
 	}
-	return len(bytes.TrimSpace(head)) == 0, nil
+	return nil, len(bytes.TrimSpace(head)) == 0, nil
 }
 
 // remark reports whether a line of NDJSON is a comment, or the mark around text that was copied out of a chat or a document.
@@ -163,11 +193,7 @@ func (l *List) allRows() iter.Seq2[Row, error] {
 			yield(Row{}, err)
 			return
 		}
-		if l.Form.Format == NDJSON {
-			l.objects(in, yield)
-		} else {
-			l.records(in, yield)
-		}
+		l.readRows(in, yield)
 	}
 }
 
@@ -185,22 +211,8 @@ func (l *List) objects(in *bufio.Reader, yield func(Row, error) bool) {
 		}
 		if text = bytes.TrimSpace(text); remark(text) {
 			l.tidied = true
-		} else if len(text) > 0 {
-			row := Row{Line: line}
-			var value, wrong string
-			var exact bool
-			if row.Device, value, wrong, exact = object(text); !exact {
-				l.tidied = true
-			}
-			if wrong != "" {
-				row.problem("", value, wrong)
-			} else if wrong := checkKey(row.Device.Key); wrong != "" {
-				row.problem("key", row.Device.Key, wrong)
-			}
-			l.checkCluster(&row)
-			if !yield(row, nil) {
-				return
-			}
+		} else if len(text) > 0 && !yield(l.parseObject(text, line), nil) {
+			return
 		}
 		if err != nil {
 			return
@@ -210,6 +222,11 @@ func (l *List) objects(in *bufio.Reader, yield func(Row, error) bool) {
 
 // checkCluster compares the cluster of a row with those that exist. Their names have neither capitals nor spaces.
 func (l *List) checkCluster(r *Row) {
+	if given := l.options.Cluster; given != "" && (r.Device.Cluster == nil || *r.Device.Cluster == "") {
+		r.Device.Cluster, l.tidied = new(given), true
+	} else if given != "" && !strings.EqualFold(*r.Device.Cluster, given) {
+		r.warn(r.Device.Key, "the row keeps its own cluster; "+given+" is only for rows that name none")
+	}
 	if r.Device.Cluster == nil || *r.Device.Cluster == "" || l.clusters[*r.Device.Cluster] {
 		return
 	}
@@ -260,8 +277,14 @@ func (l *List) records(text *bufio.Reader, yield func(Row, error) bool) {
 		}
 		at, _ := in.FieldPos(0)
 		next = l.header.line + at + 1
-		if !yield(l.parseRecord(cells, l.header.line+at), nil) {
-			return
+		width := len(cells)
+		if l.options.KeyColumn == EveryColumn {
+			width = 1
+		}
+		for device := range slices.Chunk(cells, width) {
+			if !yield(l.parseRecord(device, l.header.line+at), nil) {
+				return
+			}
 		}
 	}
 }
@@ -278,7 +301,10 @@ func (l *List) parseRecord(cells []string, line int) Row {
 		return row
 	}
 	for i, cell := range cells {
-		switch value := clean(cell); {
+		shown, doubt, _ := strings.Cut(cell, doubtMark)
+		switch value := clean(shown); {
+		case doubt != "" && i < len(l.header.names) && l.header.names[i] != "":
+			row.problem(l.header.names[i], value, doubt)
 		case i == keyAt:
 			l.readKey(&row, cells, quotedKey)
 		case i < len(l.header.names) && l.header.names[i] != "":
@@ -290,11 +316,17 @@ func (l *List) parseRecord(cells []string, line int) Row {
 				row.problem(l.header.names[i], value, wrong)
 			}
 		case value != "" && (i >= len(l.header.names) || clean(l.header.original[i]) == ""):
+			if l.foreign {
+				value = "" // it may be a secret
+			}
 			row.problem("", value, fmt.Sprintf("the value is in column %d, which has no name", i+1))
 		}
 	}
 	if keyAt >= len(cells) {
 		row.problem("key", "", "the key is empty")
+	}
+	if l.foreign && l.Form.Format == CSV && keyAt < len(cells) && len(cells) == 1 && countValues(l.header.original) > 1 {
+		row.warn(row.Device.Key, "the row has only one of the columns, and is read as a device")
 	}
 	if len(cells) == 1 && !l.separated && !row.keptKey {
 		l.checkSeparator(&row, cells[0])

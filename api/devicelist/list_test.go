@@ -325,6 +325,8 @@ func TestNoList(t *testing.T) {
 // Any input ends without a panic, and a row that is taken has a key that gateways take.
 func FuzzList(f *testing.F) {
 	f.Add([]byte(plain))
+	f.Add([]byte(`{"data":[{"clientid":"a"},7]}`))
+	f.Add([]byte("DeviceId  On\n--------  --\na-1       1\n"))
 	f.Add([]byte("sep=;\nkey;cluster\n\"a;b\n"))
 	f.Add([]byte("{\"key\":\"a\"}\r{"))
 	f.Add([]byte("\xff\xfek\x00e\x00y\x00\n\x00a\x00"))
@@ -363,9 +365,6 @@ func TestUnknownClusters(t *testing.T) {
 }
 
 func TestJSONOfAnotherForm(t *testing.T) {
-	if _, err := Open(strings.NewReader("\n[\n  {\"key\": \"a\"}\n]\n"), Options{}); err == nil || !strings.Contains(err.Error(), "JSON array") {
-		t.Errorf("an array: %v", err)
-	}
 	l, err := Open(strings.NewReader("{\n  \"key\": \"a\"\n}\n"), Options{})
 	if err != nil {
 		t.Fatal(err)

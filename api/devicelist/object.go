@@ -6,11 +6,40 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"reflect"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/turnout-mqtt/turnout/api/client"
 )
+
+// parseObject makes a device of an object with the members of an export.
+func (l *List) parseObject(text []byte, line int) Row {
+	device, value, wrong, exact := object(text)
+	row := Row{Line: line, Device: device}
+	l.tidied = l.tidied || !exact
+	if wrong != "" {
+		row.problem("", value, wrong)
+	} else if wrong := checkKey(device.Key); wrong != "" {
+		row.problem("key", device.Key, wrong)
+	}
+	l.checkCluster(&row)
+	return row
+}
+
+// explainDecoding puts an error of the decoder into the words of JSON.
+func explainDecoding(err error) string {
+	var mismatch *json.UnmarshalTypeError
+	switch {
+	case !errors.As(err, &mismatch):
+		return strings.TrimPrefix(err.Error(), "json: ")
+	case mismatch.Field == "":
+		return "it must be an object"
+	case mismatch.Type.Kind() == reflect.Bool:
+		return mismatch.Field + " must be true or false"
+	}
+	return mismatch.Field + " must be text in quotes"
+}
 
 // object reads one line of NDJSON and says what is wrong with it. exact is false if the names of its members have other letter cases than those of a device.
 func object(text []byte) (d client.DeviceLine, value, wrong string, exact bool) {
@@ -23,7 +52,7 @@ func object(text []byte) (d client.DeviceLine, value, wrong string, exact bool) 
 	if err := dec.Decode(&d); errors.Is(err, io.ErrUnexpectedEOF) {
 		return d, string(text), "the object does not end in its line; write each device in one line, as jq -c does", true
 	} else if err != nil {
-		return d, string(text), "the line is not a device: " + strings.TrimPrefix(err.Error(), "json: "), true
+		return d, string(text), "the line is not a device: " + explainDecoding(err), true
 	}
 	if end := dec.InputOffset(); end < int64(len(text)) {
 		return d, string(text[end:]), "there is more text behind the object", true

@@ -18,15 +18,18 @@ import (
 const progressLines = 100_000
 
 // listFlags say how a file with a device list is to be read.
-type listFlags struct{ encoding, separator string }
+type listFlags struct{ encoding, separator, keyColumn, sheet string }
 
 func (l *listFlags) add(c *cobra.Command) {
 	c.Flags().StringVar(&l.encoding, "encoding", "", "`NAME` of the file's encoding, such as windows-1252; detected if left out")
 	c.Flags().StringVar(&l.separator, "separator", "", "`CHARACTER` between the columns of CSV, or tab; detected if left out")
+	c.Flags().StringVar(&l.keyColumn, "key-column", "",
+		"`NAME` of the column with the device keys; without a header its number, or * for every value")
+	c.Flags().StringVar(&l.sheet, "sheet", "", "`NAME` of the sheet, if the workbook has several")
 }
 
 func (l *listFlags) options() (devicelist.Options, error) {
-	o := devicelist.Options{Encoding: l.encoding}
+	o := devicelist.Options{Encoding: l.encoding, KeyColumn: l.keyColumn, Sheet: l.sheet}
 	var err error
 	o.Separator, err = separator(l.separator)
 	return o, err
@@ -45,9 +48,12 @@ func (a *app) deviceImport() *cobra.Command {
 	var form listFlags
 	var dry, skip bool
 	c := &cobra.Command{
-		Use: "import FILE|-", Short: "Import devices from CSV or NDJSON", Args: cobra.ExactArgs(1),
+		Use: "import FILE|-", Short: "Import devices from CSV, .xlsx or JSON", Args: cobra.ExactArgs(1),
 		Long: `Import devices from a file, or from standard input if FILE is "-". The file is CSV with a header of the columns key, cluster, pin, pin_strict and
 blocked, in any order, or NDJSON with one object per line. Only key is required. A field that is missing or empty keeps its stored value.
+
+Import also reads .xlsx workbooks, JSON arrays, and the lists of AWS IoT, Azure IoT Hub and EMQX. If it is not certain
+which column has the device keys, the error lists the candidates for --key-column.
 
 Encoding and separator are detected. Titles above the header, empty rows and spaces around values are ignored; a key in
 double quotes keeps its spaces. The whole file is checked first: if a column, cluster or node is unknown, a value is
@@ -56,10 +62,14 @@ impossible or two rows contradict each other, nothing is written. --dry-run has 
 The gateway commits the lines in batches. If it loses its leader meanwhile, the error names the last committed line. Importing the same lines again is safe.`,
 		Example: `  turnout device import devices.csv --dry-run
   turnout device import devices.csv
+  turnout device import inventory.xlsx --key-column 'Serial No.' --cluster west
+  aws iot list-things | turnout device import - --cluster west
   turnout device export | gzip > devices.ndjson.gz
   zcat devices.ndjson.gz | turnout device import -`,
 	}
 	form.add(c)
+	cluster := c.Flags().String("cluster", "", "assign the rows that name no cluster to this `CLUSTER`")
+	registerClusterFlag(a, c)
 	c.Flags().BoolVar(&dry, "dry-run", false, "write nothing, and show what would change")
 	c.Flags().BoolVar(&skip, "skip-rejected", false, "write the other rows although some are rejected, and ignore unknown columns")
 	w := addWriteFlags(c)
@@ -68,6 +78,11 @@ The gateway commits the lines in batches. If it loses its leader meanwhile, the 
 		options, err := form.options()
 		if err != nil {
 			return err
+		}
+		options.Cluster = *cluster
+		options.Identity = func() string {
+			settings, _ := cl.Settings(ctx) // without an answer, no column is guessed
+			return settings.Identity
 		}
 		if clusters, err := cl.Clusters(ctx); err == nil { // without an answer, the import itself finds wrong names
 			options.Clusters = []string{}

@@ -29,7 +29,7 @@ type selection struct {
 func (a *app) addSelection(c *cobra.Command, args cobra.PositionalArgs) *selection {
 	s := &selection{}
 	f := c.Flags()
-	f.StringVar(&s.file, "file", "", "the devices in this `FILE`: CSV, NDJSON or one key per line; - is standard input")
+	f.StringVar(&s.file, "file", "", "the devices in this `FILE`: a device list or one key per line; - is standard input")
 	f.StringVar(&s.match.Prefix, "prefix", "", "all devices with a record whose key begins with `TEXT`")
 	f.StringVar(&s.match.Cluster, "cluster", "", "all devices with a record in this `CLUSTER`")
 	f.BoolVar(&s.dry, "dry-run", false, "with --file, --prefix or --cluster: change nothing, and count what would change")

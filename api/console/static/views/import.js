@@ -1,35 +1,56 @@
 // Import: a list of devices in a file. First it is seen what the list would do, then it is applied.
 import { h, replace } from '../dom.js'
-import { call, can } from '../api.js'
+import { call, can, get } from '../api.js'
+import { form } from '../form.js'
 import { bytes, count, number } from '../format.js'
 import { facts, head, notice, problem, section, status, table } from '../ui.js'
 
 export async function open(page) {
-  const input = h('input', { type: 'file', id: 'file', class: 'hidden', accept: '.csv,.txt,.ndjson,.jsonl,.json', onchange: () => take(input.files[0]) })
+  const input = h('input', { type: 'file', id: 'file', class: 'hidden', accept: '.csv,.tsv,.xlsx,.txt,.ndjson,.jsonl,.json', onchange: () => take(input.files[0]) })
   const drop = h('div', { class: 'drop', ondragover: e => { e.preventDefault(); drop.classList.add('over') }, ondragleave: () => drop.classList.remove('over'),
     ondrop: e => { e.preventDefault(); drop.classList.remove('over'); take(e.dataTransfer.files[0]) } }, input, h('label', { for: 'file', class: 'button' }, 'Choose a file'), h('span', { class: 'muted' }, 'or drop it here'))
   const result = h('div', { class: 'page', 'aria-live': 'polite' })
-  page.element.append(head('Import', { note: 'Assign, pin or block many devices with a list.' }), can('operate') ? drop : h('p', status('off', 'Your token may not change devices.')), result,
-    section('What the file has', h('p', 'A table from a spreadsheet as CSV, or lines of JSON. Only the first column is needed; an empty value keeps what is stored.'),
+  const clusters = (await get('/v1/clusters', {}, { signal: page.signal })).items.map(c => c.name)
+  let chosen = null, latest = 0 // the file, and the number of the request whose answer counts
+  const options = form({ row: true, action: 'Check again', kind: '', submit: () => take(chosen), fields: [
+    { name: 'key_column', label: 'Key column', placeholder: 'detected' },
+    { name: 'cluster', label: 'Cluster for rows without one', type: 'select',
+      options: [{ value: '', label: 'none' }, ...clusters] },
+    { name: 'sheet', label: 'Sheet of a workbook', placeholder: 'the only one' },
+  ] })
+  options.hidden = true
+  options.addEventListener('input', () => { // the preview was for other options
+    latest++
+    replace(result)
+  })
+  page.element.append(head('Import', { note: 'Assign, pin or block many devices with a list.' }), can('operate') ? drop : h('p', status('off', 'Your token may not change devices.')),
+    options, result,
+    section('What the file has', h('p', 'A table as CSV or .xlsx, or JSON, also as AWS IoT, Azure IoT Hub and EMQX export it. ' +
+      'Only the device keys are needed; an empty value keeps what is stored.'),
       h('pre', 'key,cluster,pin,pin_strict,blocked\npump-10,west,w1,true,\npump-11,east,,,\npump-12,,,,true')))
 
   async function take(file) {
     if (!file) return
+    chosen = file
+    options.hidden = false
     replace(result, h('p', status('busy', `Looking at ${file.name}, ${bytes(file.size)}`)))
     await send(file, { dry_run: true })
   }
 
-  // send has the gateway check the whole list first. It does so for CSV, and takes lines of JSON as well.
+  // send has the gateway check the whole list first. The gateway detects the format.
   async function send(file, query) {
+    const request = ++latest, outdated = () => query.dry_run && request !== latest
     try {
-      const done = await call('POST', '/v1/devices:import', { text: file, type: 'text/csv', query, signal: page.signal })
+      const done = await call('POST', '/v1/devices:import',
+        { text: file, type: 'application/octet-stream', query: { ...options.values(), ...query }, signal: page.signal })
+      if (outdated()) return
       if (query.dry_run) preview(file, done)
       else {
         replace(result, h('p', status('ok', `${count(done.accepted, 'line')} imported`)))
         notice('The import is complete')
       }
     } catch (error) {
-      if (error.name === 'AbortError') return
+      if (error.name === 'AbortError' || outdated()) return
       const found = error.body?.import
       if (query.dry_run && found?.changes) preview(file, found)
       else replace(result, problem(error), found?.accepted ? h('p', `Lines up to ${number(found.last_committed_line)} are imported. Import the whole file again.`) : null)
