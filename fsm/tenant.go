@@ -187,9 +187,10 @@ func (m *RuleMatch) asksForEndpoint() bool {
 	return m.Listener != "" || m.ServerName != "" || m.Protocol != 0
 }
 
-// asksForNames reports whether a rule asks for a name that the identity template does not put into the device key.
+// asksForNames reports whether a rule asks for a name that the identity template does not put into the device key,
+// whole or in part.
 func (m *RuleMatch) asksForNames(identity string) bool {
-	return m.ClientID != "" && !strings.Contains(identity, "{client_id}") ||
-		m.Username != "" && !strings.Contains(identity, "{username}") ||
-		m.CommonName != "" && !strings.Contains(identity, CommonNamePlaceholder)
+	return m.ClientID != "" && !strings.Contains(identity, "{client_id") ||
+		m.Username != "" && !strings.Contains(identity, "{username") ||
+		m.CommonName != "" && !strings.Contains(identity, "{certificate_cn")
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"regexp"
 	"slices"
-	"strings"
 	"unicode/utf8"
 )
 
@@ -251,14 +250,6 @@ type Settings struct {
 
 // CommonNamePlaceholder stands for the common name of a device's certificate in an identity template.
 const CommonNamePlaceholder = "{certificate_cn}"
-
-// identityFeatures returns the level that an identity template belongs to. Older gateways cannot parse one with a common name.
-func identityFeatures(template string) Features {
-	if strings.Contains(template, CommonNamePlaceholder) {
-		return FeaturesSecond
-	}
-	return FeaturesFirst
-}
 
 // Gateway is one row of the roster: who belongs to this cluster of gateways, whatever gossip says at the moment.
 type Gateway struct {

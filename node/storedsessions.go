@@ -84,6 +84,8 @@ func (s storedSessions) checkOwner(
 	switch {
 	case stored.Connected:
 		return errors.New("a client with this identifier is connected to the cluster, and it may be another device")
+	case identity.Partial() && (keyHas("{username ") || keyHas("{certificate_cn") || keyHas("{password_hmac}")):
+		return errors.New("the device key has only a part of a name, so the owner of the session cannot be proven")
 	case !fitsUsername(own):
 		return errors.New("the session with this client identifier has another user name, so it is another device's")
 	case !keyHas(fsm.CommonNamePlaceholder) && !keyHas("{password_hmac}"):

@@ -95,7 +95,8 @@ func (a *app) settingsSetIdentity() *cobra.Command {
 		Use: "set-identity TEMPLATE", Short: "Set the template for device keys", Args: cobra.ExactArgs(1),
 		Long: `Set the template that makes the device key from a CONNECT. It is text with {client_id}, {username}, {password_hmac} and
 {certificate_cn}. Existing records keep their old keys, so the change needs --force if there are any.`,
-		Example: `  turnout settings set-identity '{username}/{client_id}'`,
+		Example: `  turnout settings set-identity '{username}/{client_id}'
+  turnout settings set-identity '{client_id before "|"}'`,
 	}
 	c.Flags().BoolVar(&force, "force", false, "change the template although there are device records with old keys")
 	w := addWriteFlags(c)

@@ -111,7 +111,7 @@ func (p *plan) planBinding(c driver.ListedClient) reason {
 
 // makeKey returns the key that the client's CONNECT would get, "" if there is none.
 func (p *plan) makeKey(c driver.ListedClient) fsm.DeviceKey {
-	if c.UsernameUnknown && strings.Contains(p.topo.Settings.Identity, "{username}") {
+	if c.UsernameUnknown && strings.Contains(p.topo.Settings.Identity, "{username") {
 		return ""
 	}
 	connect := mqtt.Connect{ClientID: []byte(c.ID), Username: []byte(c.Username), HasUsername: c.Username != ""}

@@ -2,7 +2,6 @@ package command
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -21,7 +20,7 @@ func (s *Service) findDestination(to api.Target) upstream.Target {
 	if identity, err := route.ParseIdentity(topo.Settings.Identity); err == nil {
 		if parts, fits := identity.Parts(to.Key); fits {
 			t.Parts = upstream.Parts{ClientID: parts.ClientID, Username: parts.Username}
-			t.KeySlashes = strings.Count(topo.Settings.Identity, "/")
+			t.KeySlashes = fsm.IdentitySlashes(topo.Settings.Identity)
 		}
 	}
 	t.Cluster, t.Node = findHome(topo, &record, to.Cluster)

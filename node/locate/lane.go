@@ -14,7 +14,7 @@ func (r *Router) DeviceKey(topic string) (shortest fsm.DeviceKey) {
 	if t == nil || t.of != topo {
 		t = &templates{topo, topo.DeviceTopics()}
 	}
-	slashes := strings.Count(topo.Settings.Identity, "/")
+	slashes := fsm.IdentitySlashes(topo.Settings.Identity)
 	for _, template := range t.list {
 		for key := range template.Keys(topic) {
 			if strings.Count(string(key), "/") < slashes {

@@ -135,7 +135,7 @@ func (r *Router) findLegs(ctx context.Context, topic string) (fsm.DeviceKey, []f
 		r.templates.Store(t)
 	}
 	var unknown []fsm.DeviceKey
-	slashes := strings.Count(topo.Settings.Identity, "/")
+	slashes := fsm.IdentitySlashes(topo.Settings.Identity)
 	for _, template := range t.list {
 		for key := range template.Keys(topic) {
 			if strings.Count(string(key), "/") < slashes || len(unknown) == maxKeys {

@@ -78,7 +78,7 @@ func (id *Identity) tells(what fact) bool {
 	}
 	for _, s := range id.slots {
 		if s.part == partClientID && what == factClientID || s.part == partUsername && what == factUsername || s.part == partCommonName && what == factCommonName {
-			return true
+			return s.cuts == nil
 		}
 	}
 	return false
@@ -96,6 +96,9 @@ func recordFacts(id *Identity, key fsm.DeviceKey) (f Facts, ok bool) {
 		return f, false
 	}
 	for _, s := range id.slots {
+		if s.cuts != nil {
+			continue // rules see the whole value
+		}
 		switch s.part {
 		case partClientID:
 			f.set(factClientID, p.ClientID, p.HasClientID)

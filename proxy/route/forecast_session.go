@@ -75,7 +75,8 @@ func (f *SessionForecaster) recoverNames(facts *Facts, s *SessionFacts) {
 	}
 	fits := func(username, commonName string) bool {
 		guess.Username, guess.HasUsername, guess.CommonName = username, username != "", commonName
-		return guess.Tenant(f.topo.Settings.Secret).SameNames(s.Tenant)
+		names := f.id.cutNames(guess, string(s.Key))
+		return names.Tenant(f.topo.Settings.Secret).SameNames(s.Tenant)
 	}
 	username, commonName := cmp.Or(facts.texts[factUsername], s.Username), facts.texts[factCommonName]
 	if fits(username, commonName) || fits(username, s.ClientID) || fits(username, username) ||

@@ -41,6 +41,7 @@ const (
 type slot struct {
 	literal string
 	part    part
+	cuts    []cut // none: the whole value
 }
 
 // Identity is a parsed identity template. It makes the device key of a CONNECT.
@@ -49,12 +50,15 @@ type slot struct {
 // value as it is. With several placeholders the values are escaped, so that two CONNECTs that differ in one of them never get the same key: '%' and
 // every byte that occurs in the template's literals become %XX (RFC 3986 §2.1, upper case), a missing value is empty, and a present but empty value
 // is a single "%".
+//
+// A placeholder such as {client_id before "|"} takes only a part of its value.
 type Identity struct {
 	template string
 	slots    []slot
 	tail     string
 	escape   [256]bool // bytes to escape inside values; only with two or more slots
 	clientID bool      // the template contains {client_id}
+	partial  bool      // some slot has cuts
 	macs     *sync.Pool
 }
 
@@ -80,8 +84,13 @@ func ParseIdentity(template string) (*Identity, error) {
 		if end < 0 {
 			return nil, errors.New("identity: '{' without a closing '}'")
 		}
-		s := slot{literal: rest[:open]}
-		switch rest[open : open+end+1] {
+		name, cuts, err := parsePlaceholder(rest[open+1 : open+end])
+		if err != nil {
+			return nil, err
+		}
+		s := slot{literal: rest[:open], cuts: cuts}
+		id.partial = id.partial || cuts != nil
+		switch "{" + name + "}" {
 		case "{client_id}":
 			s.part, id.clientID = partClientID, true
 		case "{username}":
@@ -160,7 +169,7 @@ func (id *Identity) Key(dst []byte, c *mqtt.Connect, cert Certificate, secret []
 			}
 			if cert.CommonName != "" {
 				present = true
-				dst = appendValue(id, dst, cert.CommonName)
+				dst = appendValue(id, dst, s.cutValue(cert.CommonName))
 			}
 			continue
 		}
@@ -173,10 +182,11 @@ func (id *Identity) Key(dst []byte, c *mqtt.Connect, cert Certificate, secret []
 			dst = id.appendPassword(dst, value, secret)
 			continue
 		}
-		if len(value) > fsm.MaxKeyBytes {
+		kept := s.cutValue(text(value))
+		if len(kept) > fsm.MaxKeyBytes {
 			return dst[:start], ErrKeyTooLong
 		}
-		dst = appendValue(id, dst, value)
+		dst = appendValue(id, dst, kept)
 	}
 	dst = append(dst, id.tail...)
 	switch {
@@ -276,6 +286,9 @@ func (id *Identity) Parts(key fsm.DeviceKey) (p Parts, ok bool) {
 		raw, present, ok := id.unescape(value)
 		if !ok || s.part == partClientID && raw == "" {
 			return Parts{}, false
+		}
+		if s.cuts != nil {
+			continue // the rest of the value is lost
 		}
 		switch s.part {
 		case partClientID:

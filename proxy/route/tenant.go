@@ -17,6 +17,7 @@ func (v *View) FindTenant(req *Request) fsm.Tenant {
 		rule := &v.rules.of.Items[req.rule]
 		facts.Rule, facts.KeyRule = rule.Name, rule.Match.AsksOnlyForKey(v.Topology.Settings.Identity)
 	}
+	facts = v.Identity.cutNames(facts, f.texts[factKey])
 	tenant := facts.Tenant(v.Topology.Settings.Secret)
 	if req.Found && !v.rulesWait() && !v.mayMatchRule(f, req.Device.Tenant) {
 		req.otherTenant, req.recordFull = v.Topology.Narrow(&req.Device, tenant)
