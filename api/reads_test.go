@@ -133,7 +133,7 @@ func TestConsistencyIsDocumented(t *testing.T) {
 			}
 		}
 	}
-	if found != 21 {
+	if found != 22 {
 		t.Errorf("%d operations take a consistency", found)
 	}
 }

@@ -13,6 +13,7 @@ func (a *API) registerSettings() {
 	register(a, RoleAdmin, op("put-policy", http.MethodPut, "/v1/policy", "Replace the policy for unknown devices"), a.putPolicy)
 	register(a, RoleRead, read("get-settings", "/v1/settings", "Get the replicated settings"), a.getSettings)
 	register(a, RoleAdmin, op("patch-settings", http.MethodPatch, "/v1/settings", "Change the replicated settings; fields that are missing in the body stay as they are"), a.patchSettings)
+	a.registerFleet()
 }
 
 func (a *API) getPolicy(context.Context, *struct{}) (*answer[client.Policy], error) {
@@ -99,15 +100,26 @@ func (a *API) patchSettings(ctx context.Context, in *patchSettingsInput) (*answe
 		return nil, unprocessable("body", "must have at least one field to change")
 	}
 	if in.Body.Identity != nil && a.checkIdentity(*in.Body.Identity) != nil {
-		return nil, unprocessable("body.identity", "must be a template of {client_id}, {username}, {password_hmac} and {certificate_cn}, with other text between them")
+		return nil, unprocessable("body.identity", identityRule)
 	}
-	cmd := &fsm.PutSettings{Identity: in.Body.Identity, Force: in.Body.Force, IfVersion: want}
-	copyTopics(cmd, &in.Body)
+	cmd := settingsFrom(&in.Body)
+	cmd.IfVersion = want
+	return a.write(ctx, cmd, in.WriteParams, a.tables.Topology().Settings.Version, want != nil)
+}
+
+const identityRule = "must be a template of {client_id}, {username}, {password_hmac} and {certificate_cn}, " +
+	`with other text between them; {client_id before "|"} and {username after "@"} take a part of a value`
+
+// settingsFrom returns the command for a change of settings.
+func settingsFrom(patch *client.SettingsPatch) *fsm.PutSettings {
+	closing, expiry := patch.Closing, patch.Expiry
+	cmd := &fsm.PutSettings{Identity: patch.Identity, Force: patch.Force}
+	copyTopics(cmd, patch)
 	if closing != nil {
 		cmd.Closing = &fsm.ClosingChange{PerSecond: closing.PerSecond, Stopped: closing.Stopped}
 	}
 	if expiry != nil && *expiry != (client.ExpiryPatch{}) {
 		cmd.Expiry = &fsm.ExpiryChange{Days: expiry.Days, Never: expiry.Never, PerDay: expiry.PerDay}
 	}
-	return a.write(ctx, cmd, in.WriteParams, a.tables.Topology().Settings.Version, want != nil)
+	return cmd
 }

@@ -68,12 +68,23 @@ func (c *checker) value(n *yaml.Node, t reflect.Type, path string, line int) {
 		default:
 			c.wrong(line, "%s must be a list; put its values in [ ]", path)
 		}
+	case n.Kind == yaml.ScalarNode && strangeIn(n.Value) != "":
+		c.wrong(n.Line, "%s", strangeIn(n.Value))
 	case n.Kind != yaml.MappingNode:
 		c.wrong(line, "%s must have keys of its own%s", path, examples(t))
 	case t.Kind() == reflect.Struct:
 		c.keys(n, t, strings.TrimPrefix(path, "the file"), map[string]int{})
 	case t.Kind() == reflect.Map:
 		for i := 0; i+1 < len(n.Content); i += 2 {
+			switch key := n.Content[i]; {
+			case key.ShortTag() == "!!null": // the library would drop the entry
+				c.wrong(key.Line, "a name in %s is empty or null; put it in quotes", path)
+			case key.ShortTag() == "!!merge" && n.Content[i+1].Kind != yaml.ScalarNode:
+				c.value(n.Content[i+1], t, path, line)
+				continue
+			case key.Style == 0 && strangeIn(key.Value) != "":
+				c.wrong(key.Line, "%s: %s", path, strangeIn(key.Value))
+			}
 			c.value(n.Content[i+1], t.Elem(), path+"."+n.Content[i].Value, n.Content[i].Line)
 		}
 	}
@@ -133,7 +144,11 @@ func isScalar(t reflect.Type) bool {
 // scalar has the library read one value by itself, so that what is accepted here is what is accepted then.
 func (c *checker) scalar(n *yaml.Node, t reflect.Type, path string, line int) {
 	if n.Kind != yaml.ScalarNode {
-		c.wrong(line, "%s must be %s, not a list or keys", path, wanted(t))
+		hint := ""
+		if n.Kind == yaml.MappingNode && n.Style&yaml.FlowStyle != 0 && t.Kind() == reflect.String {
+			hint = "; put text that begins with { in quotes"
+		}
+		c.wrong(line, "%s must be %s, not a list or keys%s", path, wanted(t), hint)
 		return
 	}
 	if first, _ := utf8.DecodeRuneInString(n.Value); n.Style == 0 && strings.TrimSpace(n.Value) != "" {
@@ -182,6 +197,8 @@ func wanted(t reflect.Type) string {
 		return "text"
 	case t.Kind() == reflect.Float32 || t.Kind() == reflect.Float64:
 		return "a number"
+	case t.Kind() >= reflect.Uint8 && t.Kind() <= reflect.Uint32:
+		return fmt.Sprintf("a whole number from 0 to %d", uint64(1)<<t.Bits()-1)
 	case t.Kind() >= reflect.Uint && t.Kind() <= reflect.Uintptr:
 		return "a whole number from 0"
 	case t.Kind() >= reflect.Int && t.Kind() <= reflect.Int64:
@@ -222,7 +239,7 @@ func names(known map[string]reflect.Type) []string {
 
 func examples(t reflect.Type) string {
 	if t.Kind() != reflect.Struct {
-		return ""
+		return `: begin each entry with "NAME:"`
 	}
 	return ": " + strings.Join(names(fieldsOf(t)), ", ")
 }

@@ -15,7 +15,7 @@ import (
 var shell = regexp.MustCompile("(?ms)^```sh\n(.*?)^```$")
 
 // continued are the pages whose commands continue docs/first-cluster.md after its step 5, in an order in which they do not disturb each other.
-var continued = []string{"api.md", "commands.md", "clusters.md", "devices.md", "device-lists.md", "health.md", "backup.md", "security.md", "gateways.md", "sessions.md", "refusals.md", "changes.md", "events.md", "moves.md", "rules.md", "metrics.md"}
+var continued = []string{"api.md", "commands.md", "clusters.md", "devices.md", "device-lists.md", "health.md", "backup.md", "security.md", "gateways.md", "sessions.md", "refusals.md", "changes.md", "events.md", "moves.md", "rules.md", "fleet-file.md", "metrics.md"}
 
 // elsewhere are the pages whose commands need more than a shell and brokers. Other tests of this package start what they describe.
 var elsewhere = []string{"docker.md", "install.md", "kubernetes.md"}

@@ -1,0 +1,73 @@
+package client
+
+import (
+	"context"
+	"net/http"
+)
+
+// Fleet is the replicated configuration: what operators decide, apart from single devices.
+// Applying it does not touch a section that is nil.
+type Fleet struct {
+	Clusters map[string]ClusterSpec `json:"clusters,omitzero" doc:"By name; a field that is left out gets its default"`
+	Rules    []Rule                 `json:"rules,omitzero" nullable:"false" doc:"Routing rules in their order"`
+	Policy   *PolicyPut             `json:"policy,omitempty" doc:"For unknown devices"`
+	Settings *SettingsPatch         `json:"settings,omitempty" doc:"A field that is left out stays as it is"`
+}
+
+// Actions of a FleetChange.
+const (
+	FleetAdd    = "add"
+	FleetUpdate = "update"
+	FleetRemove = "remove"
+)
+
+// FleetChange is the difference in one object.
+type FleetChange struct {
+	Action string       `json:"action" enum:"add,update,remove"`
+	Kind   string       `json:"kind" enum:"cluster,rule,rules,policy,settings" doc:"rules: their order"`
+	Name   string       `json:"name,omitempty"`
+	Fields []FleetField `json:"fields,omitempty"`
+}
+
+// FleetField is a value that differs.
+type FleetField struct {
+	Name string `json:"name" example:"channel.topic"`
+	Old  string `json:"old,omitempty" doc:"As JSON; missing if it was not set"`
+	New  string `json:"new,omitempty" doc:"As JSON; missing if it is no longer set"`
+}
+
+// FleetResult is what applying a Fleet did, or would do.
+type FleetResult struct {
+	Changes  []FleetChange `json:"changes" nullable:"false"`
+	Kept     []string      `json:"kept,omitempty" doc:"Clusters, nodes and rules that prune=true would remove"`
+	Warnings []string      `json:"warnings,omitempty"`
+	Devices  *RuleForecast `json:"devices,omitempty" doc:"With dry_run, if rules change: their effect on devices"`
+	Index    uint64        `json:"index,omitempty" doc:"Raft index of the last write; missing if nothing was written"`
+	Lagging  []string      `json:"lagging,omitzero" doc:"With wait=all: gateways that have not applied it yet"`
+}
+
+// ApplyOptions say how to apply a Fleet.
+type ApplyOptions struct {
+	DryRun bool // change nothing
+	Prune  bool // remove the clusters, static nodes and rules that a given section does not have
+	Force  bool // store rules although one of them could never apply
+}
+
+// ExportFleet returns the configuration. Applying it changes nothing.
+func (c *Client) ExportFleet(ctx context.Context) (out Fleet, err error) {
+	err = c.read(ctx, "/v1/fleet:export", nil, nil, &out)
+	return out, err
+}
+
+// ApplyFleet writes what differs from f. If any part of f is invalid, it writes nothing.
+func (c *Client) ApplyFleet(ctx context.Context, f Fleet, o ApplyOptions, w WriteOptions) (out FleetResult, err error) {
+	query := w.query()
+	for name, set := range map[string]bool{"dry_run": o.DryRun, "prune": o.Prune, "force": o.Force} {
+		if set {
+			query.Set(name, "true")
+		}
+	}
+	r := request{method: http.MethodPost, path: "/v1/fleet:apply", query: query, header: w.header(), body: f}
+	err = c.do(ctx, r, previewWait+w.wait(), &out)
+	return out, err
+}

@@ -1,0 +1,202 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/api/fleetfile"
+)
+
+func (a *app) exportCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "export", Short: "Print clusters, rules, policy and settings as a file for apply", Args: cobra.NoArgs,
+		Long: `Print clusters, rules, policy and settings as YAML that turnout apply reads. Credentials appear as references,
+never as secrets. For devices use turnout device export.`,
+		Example: "  turnout export > fleet.yaml",
+	}
+	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {
+		fleet, err := fetchFleet(ctx, cl)
+		if err != nil {
+			return err
+		}
+		if a.output == outputJSON {
+			return a.printJSON(fleet)
+		}
+		return fleetfile.Write(a.stdout, fleet)
+	})
+}
+
+func fetchFleet(ctx context.Context, cl *client.Client) (client.Fleet, error) {
+	fleet, err := cl.ExportFleet(ctx)
+	if p, ok := errors.AsType[*client.Problem](err); ok && p.Status == http.StatusNotFound && p.Code != "" {
+		return fleet, errors.New("this gateway is too old for apply and export; use an upgraded one")
+	}
+	return fleet, err
+}
+
+func (a *app) applyCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "apply -f FILE", Short: "Make clusters, rules, policy and settings match a file", Args: cobra.NoArgs,
+		Long: `Make clusters, rules, policy and settings match a YAML or JSON file, and print the differences.
+
+The whole file is checked first: if anything is invalid, nothing is written. A second run changes nothing. Sections and
+settings that the file leaves out stay as they are. A cluster's fields that it leaves out get their defaults. Clusters,
+static nodes and rules are removed only with --prune.`,
+		Example: `  turnout export > fleet.yaml
+  turnout apply -f fleet.yaml --dry-run
+  turnout apply -f fleet.yaml --prune`,
+	}
+	var o client.ApplyOptions
+	f := c.Flags()
+	names := f.StringArrayP("file", "f", nil, "the `FILE` to apply; - is standard input")
+	f.BoolVar(&o.DryRun, "dry-run", false, "write nothing, and print the differences")
+	f.BoolVar(&o.Prune, "prune", false, "remove the clusters, static nodes and rules that the file's sections lack")
+	f.BoolVar(&o.Force, "force", false, "store clusters without testing them, and rules that look like mistakes")
+	changeIdentity := f.Bool("change-identity", false, "change the identity template although devices are recorded")
+	w := addWriteFlags(c)
+	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {
+		if len(*names) != 1 {
+			return usageError("needs exactly one -f FILE")
+		}
+		file, err := a.readFleet((*names)[0])
+		if err != nil {
+			return err
+		}
+		if s := file.Fleet.Settings; s != nil {
+			s.Force = *changeIdentity
+		}
+		res, err := a.previewFleet(ctx, cl, file, o)
+		if err == nil && !o.DryRun && len(res.Changes) > 0 {
+			res, err = cl.ApplyFleet(ctx, file.Fleet, o, w.options())
+		}
+		if err != nil {
+			return locateInFleet(file, err)
+		}
+		return a.printFleetResult(res, o.DryRun)
+	})
+}
+
+func (a *app) readFleet(name string) (*fleetfile.File, error) {
+	if name == "-" {
+		return fleetfile.Read(a.stdin)
+	}
+	in, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer in.Close()
+	return fleetfile.Read(in)
+}
+
+// previewFleet makes every check, so that a dry run has the verdict of the real one.
+func (a *app) previewFleet(
+	ctx context.Context, cl *client.Client, file *fleetfile.File, o client.ApplyOptions,
+) (res client.FleetResult, err error) {
+	trusted, err := fetchFleet(ctx, cl)
+	if o.Force {
+		trusted = file.Fleet
+	}
+	if err = cmp.Or(err, file.CheckConditions(trusted.Rules)); err != nil {
+		return res, err
+	}
+	o.DryRun = true
+	if res, err = cl.ApplyFleet(ctx, file.Fleet, o, client.WriteOptions{}); err != nil || o.Force {
+		return res, err
+	}
+	for _, change := range res.Changes {
+		if change.Kind == "cluster" && slices.ContainsFunc(change.Fields, concernsBrokers) {
+			if err := a.checkFleetCluster(ctx, cl, file, change.Name); err != nil {
+				return res, err
+			}
+		}
+	}
+	return res, nil
+}
+
+// concernsBrokers reports whether cluster set tests a change of this field.
+func concernsBrokers(f client.FleetField) bool {
+	flag := strings.NewReplacer(".kind", "", "_urls", "-url", ".", "-", "_", "-").Replace(f.Name)
+	return slices.Contains(checkedFlags, flag) || strings.HasPrefix(f.Name, "addresses.")
+}
+
+// checkFleetCluster has the gateway test a cluster. What may pass is a warning; what cannot work is an error.
+func (a *app) checkFleetCluster(ctx context.Context, cl *client.Client, file *fleetfile.File, name string) error {
+	spec := file.Fleet.Clusters[name]
+	if len(spec.ManagementURLs) == 0 {
+		spec.Driver = cmp.Or(spec.Driver, "static")
+	}
+	check, err := cl.CheckCluster(ctx, name, spec)
+	if err != nil {
+		check.Findings = []client.ClusterFinding{{Message: "not tested: " + a.describe(err)}}
+	}
+	for _, f := range check.Findings {
+		text := file.Locate("clusters."+name+strings.TrimPrefix(f.Location, "body")) + ": " + f.Message
+		if f.Wrong {
+			return errors.New(text + "; nothing was written; --force stores it anyway")
+		}
+		fmt.Fprintf(a.stderr, "turnout: apply: warning: %s\n", oneLine(text))
+	}
+	return nil
+}
+
+// locateInFleet adds the lines of the file to a refusal.
+func locateInFleet(file *fleetfile.File, err error) error {
+	if p, ok := errors.AsType[*client.Problem](err); ok {
+		for i, e := range p.Errors {
+			if key, ok := strings.CutPrefix(e.Location, "body."); ok {
+				p.Errors[i].Location = "body." + file.Locate(key) // problemText leaves out the part of the request
+			}
+			if e.Location == "body.settings.identity" && p.Code == client.CodeInUse {
+				p.Errors[i].Message += "; --change-identity changes it anyway"
+			}
+		}
+	}
+	return err
+}
+
+func (a *app) printFleetResult(res client.FleetResult, dry bool) error {
+	if a.output == outputJSON {
+		return a.printJSON(res)
+	}
+	for _, text := range res.Warnings {
+		fmt.Fprintf(a.stderr, "turnout: apply: warning: %s\n", oneLine(text))
+	}
+	signs := map[string]string{client.FleetAdd: "+", client.FleetUpdate: "~", client.FleetRemove: "-"}
+	var out strings.Builder
+	for _, c := range res.Changes {
+		fmt.Fprintln(&out, signs[c.Action], strings.TrimSpace(c.Kind+" "+c.Name))
+		for _, f := range c.Fields {
+			text := cmp.Or(f.New, "(not set)")
+			if c.Action == client.FleetUpdate {
+				text = cmp.Or(f.Old, "(not set)") + " -> " + text
+			}
+			fmt.Fprintf(&out, "    %s: %s\n", cell(f.Name), oneLine(text))
+		}
+	}
+	if len(res.Kept) > 0 {
+		fmt.Fprintf(&out, "not in the file, and kept without --prune: %s\n", oneLine(strings.Join(res.Kept, ", ")))
+	}
+	if d := res.Devices; d != nil && d.Records > 0 {
+		fmt.Fprintf(&out, "of %s, the rules would move %d and refuse %d; uncertain: %d\n",
+			counted(d.Records, "recorded device"), d.Moved, d.Refused, d.Uncertain)
+	}
+	switch changes := counted(len(res.Changes), "change"); {
+	case len(res.Changes) == 0:
+		out.WriteString("no changes")
+	case dry:
+		out.WriteString(changes + "; nothing was written")
+	default:
+		out.WriteString(changes + " applied" + lagging(res.Lagging))
+	}
+	_, err := fmt.Fprintln(a.stdout, out.String())
+	return err
+}
