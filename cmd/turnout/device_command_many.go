@@ -9,7 +9,6 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/api/client"
@@ -125,12 +124,9 @@ func (b *batchReport) printResult(r *client.BatchResult) error {
 		return b.a.printJSONLine(r)
 	}
 	detail := r.Detail
-	switch {
-	case r.Reply != nil:
+	if r.Reply != nil {
 		f := describeReply(r.Reply)
 		detail = f.name + ": " + f.value
-	case isDelivered(r.CommandResult) && !strings.Contains(detail, ";"): // further clauses are warnings
-		detail = ""
 	}
 	_, err := fmt.Fprintf(b.a.stdout, "%-13s  %s  %s  %s\n", cell(r.Outcome), characters.FillRight(cell(r.Key), 20),
 		characters.FillRight(cell(r.Cluster), 10), cell(cmp.Or(r.NoReply, detail)))

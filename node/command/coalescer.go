@@ -1,9 +1,19 @@
 package command
 
-import "sync"
+import (
+	"sync"
+	"time"
+)
 
-// coalescer turns many questions into few calls. A question leaves at once if fewer than maxCalls are under way, and
-// otherwise with all that have gathered meanwhile. No timer delays a single command.
+const (
+	// gatherTime is the least time between two calls under load. A call costs as much CPU as dozens of questions in it.
+	gatherTime = 4 * time.Millisecond
+	// overtakeTime is the age of a call after which new questions no longer wait for it.
+	overtakeTime = 25 * time.Millisecond
+)
+
+// coalescer turns many questions into few calls. A question leaves at once if no call is under way, and otherwise with
+// all that have gathered meanwhile.
 type coalescer[Q, A any] struct {
 	call      func([]Q) []A // returns one answer for each question, in bounded time
 	maxCalls  int
@@ -13,6 +23,7 @@ type coalescer[Q, A any] struct {
 	mu    sync.Mutex // guards the following
 	queue []queued[Q, A]
 	calls int
+	begun time.Time // of the latest call
 }
 
 type queued[Q, A any] struct {
@@ -27,8 +38,8 @@ func (c *coalescer[Q, A]) submit(question Q, weight int) <-chan A {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.queue = append(c.queue, queued[Q, A]{question, weight, answer})
-	if c.calls < c.maxCalls {
-		c.calls++
+	if c.calls == 0 || c.calls < c.maxCalls && time.Since(c.begun) > overtakeTime {
+		c.calls, c.begun = c.calls+1, time.Now()
 		c.running.Go(c.drainQueue)
 	}
 	return answer
@@ -36,12 +47,15 @@ func (c *coalescer[Q, A]) submit(question Q, weight int) <-chan A {
 
 func (c *coalescer[Q, A]) drainQueue() {
 	for group := c.takeGroup(); group != nil; group = c.takeGroup() {
-		questions := make([]Q, len(group))
+		questions, begun := make([]Q, len(group)), time.Now()
 		for i := range group {
 			questions[i] = group[i].question
 		}
 		for i, answer := range c.call(questions) {
 			group[i].answer <- answer
+		}
+		if len(group) > 1 {
+			time.Sleep(gatherTime - time.Since(begun))
 		}
 	}
 }
@@ -59,6 +73,6 @@ func (c *coalescer[Q, A]) takeGroup() (group []queued[Q, A]) {
 	for ; n < len(c.queue) && weight+c.queue[n].weight <= c.maxWeight; n++ {
 		weight += c.queue[n].weight
 	}
-	group, c.queue = c.queue[:n], c.queue[n:]
+	group, c.queue, c.begun = c.queue[:n], c.queue[n:], time.Now()
 	return group
 }

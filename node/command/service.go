@@ -20,7 +20,7 @@ import (
 )
 
 // maxSearches is how many searches for devices run at a time. Commands that come meanwhile share the next one.
-const maxSearches = 2
+const maxSearches = 3
 
 // Network reaches the gateways of the roster. *peer.Peer is one.
 type Network interface {

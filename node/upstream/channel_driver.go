@@ -37,7 +37,7 @@ func (c *Commander) publishByDriver(ctx context.Context, t Target, m driver.Mess
 	}
 	atOwn := spec
 	atOwn.ManagementURLs = []string{own}
-	hurried, cancel := limitConnecting(ctx, ownNodeWait)
+	hurried, cancel := limitConnecting(ctx, c.ownNodeWait)
 	defer cancel()
 	if r := c.publishWithSpec(hurried, atOwn, t, m); r.Outcome != driver.Rejected {
 		return r

@@ -72,6 +72,8 @@ type Commander struct {
 	windows  windows
 	avoided  avoidedServers
 
+	ownNodeWait time.Duration
+
 	recent *recentCommands // of Send
 	slots  chan struct{}   // one for each Send on its way
 
@@ -89,6 +91,7 @@ func NewCommander(o CommanderOptions) *Commander {
 	return &Commander{
 		o: o, http: driver.NewHTTPClient(o.Guard), mqtt: newMQTTPool(o), recent: newRecentCommands(o.Now),
 		slots: make(chan struct{}, maxInFlight), ctx: ctx, cancel: cancel, drivers: builtinDrivers(),
+		ownNodeWait: ownNodeWait,
 	}
 }
 

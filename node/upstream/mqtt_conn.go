@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"bufio"
 	"encoding/binary"
 	"errors"
 	"net"
@@ -27,15 +28,19 @@ type boundedConn struct {
 	subscribes bool
 	unsent     []byte // the start of a packet that a writer with the lock has not finished
 
-	rest     int  // bytes of the current packet still to come
-	inLength bool // between the first byte of a packet and the end of its remaining length
-	digits   int  // bytes of the remaining length so far
+	in       *bufio.Reader // the clients read a header byte by byte
+	rest     int           // bytes of the current packet still to come
+	inLength bool          // between the first byte of a packet and the end of its remaining length
+	digits   int           // bytes of the remaining length so far
 	length   int
 }
 
 // Read implements net.Conn. It is called by one goroutine at a time.
 func (c *boundedConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
+	if c.in == nil {
+		c.in = bufio.NewReader(c.Conn)
+	}
+	n, err := c.in.Read(b)
 	for rest := b[:n]; len(rest) > 0; {
 		if c.rest > 0 {
 			k := min(c.rest, len(rest))
