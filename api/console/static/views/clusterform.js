@@ -9,6 +9,9 @@ export const products = { emqx: 'EMQX 5 or 6', emqx4: 'EMQX 4', rabbitmq: 'Rabbi
 // the names of all clusters.
 export function askCluster(old, others, done) {
   const was = old?.spec || { driver: 'emqx', channel: { kind: 'emqx' } }
+  // The command line sets up a channel service. This form keeps it, or drops it with its secret.
+  const service = was.channel?.kind === 'http' ? [{ value: 'http', label: 'over your service' }] : []
+  const credential = service.length ? undefined : was.channel?.credential
   const byURL = v => (old ? was : v).driver !== 'static', tls = v => v.tls !== ''
   let recognised = '' // the driver that the last check found
   // What the dialog does not ask for stays as it is. An empty field means the default.
@@ -19,7 +22,7 @@ export function askCluster(old, others, done) {
     return {
       ...old ? was : { driver: driver || undefined },
       ...byURL(v) ? { management_urls: v.management_urls.split(/\s+/), credential: v.credential || undefined, management_ca: v.management_ca || undefined } : { addresses: addresses(v.addresses) },
-      channel: kind === (was.channel?.kind || '') && old ? was.channel : kind ? { ...was.channel, url: undefined, kind } : undefined,
+      channel: kind === (was.channel?.kind || '') && old ? was.channel : kind ? { ...was.channel, url: undefined, credential, kind } : undefined,
       tls: tls(v) ? { server_name: v.server_name || undefined, ca: v.ca || undefined, insecure: v.tls === 'any' || undefined,
         cert: v.cert || undefined, key: v.key || undefined } : undefined,
       ...old ? Object.fromEntries(numbers.map(({ name }) => [name, v[name] === '' ? undefined : v[name]])) : {},
@@ -41,8 +44,8 @@ export function askCluster(old, others, done) {
       { name: 'credential', label: 'Where the gateways find the API key', value: was.credential, placeholder: 'file:/etc/turnout/west.key', when: byURL, hint: 'env:NAME or file:/path with key:secret, readable on every gateway. Never the key itself' },
       { name: 'management_ca', label: 'Authority of the management API', value: was.management_ca, placeholder: 'file:/etc/turnout/ca.pem', when: v => byURL(v) && /https:/.test(v.management_urls), hint: 'Empty: those of the system' },
       { name: 'addresses', label: 'Addresses of the nodes', type: 'textarea', rows: 3, value: Object.entries(was.addresses || {}).map(pair => pair.join('=')).join('\n'), when: v => !byURL(v), required: true, hint: 'One a line: w1=10.0.0.1:1883' },
-      { name: 'channel', label: 'Commands to devices', type: 'select', at: 'body.channel', options: [{ value: '', label: 'none' }, { value: 'emqx', label: 'over the API of EMQX 5 or 6, or else MQTT' }, { value: 'mqtt', label: 'over MQTT' }], value: was.channel?.kind || '', when: byURL },
-      { name: 'listed_channel', label: 'Commands to devices', type: 'select', at: 'body.channel', options: [{ value: '', label: 'none' }, { value: 'mqtt', label: 'over MQTT' }], value: was.driver === 'static' ? was.channel?.kind || '' : '', when: v => !byURL(v) },
+      { name: 'channel', label: 'Commands to devices', type: 'select', at: 'body.channel', options: [{ value: '', label: 'none' }, { value: 'emqx', label: 'over the API of EMQX 5 or 6, or else MQTT' }, { value: 'mqtt', label: 'over MQTT' }, ...service], value: was.channel?.kind || '', when: byURL },
+      { name: 'listed_channel', label: 'Commands to devices', type: 'select', at: 'body.channel', options: [{ value: '', label: 'none' }, { value: 'mqtt', label: 'over MQTT' }, ...service], value: was.driver === 'static' ? was.channel?.kind || '' : '', when: v => !byURL(v) },
       { name: 'sharing', label: 'Messages and sessions', type: 'select', value: was.sharing || '', options: [
         { value: '', label: 'shared if a management API lists the nodes' },
         { value: 'shared', label: 'shared by all nodes' }, { value: 'separate', label: 'separate on each node' }] },
