@@ -142,11 +142,13 @@ func (srv *Server) removeSession(s *session) {
 	srv.mu.Lock()
 	defer srv.mu.Unlock()
 	delete(srv.sessions, s)
+	close(s.gone)
 }
 
 // open connects the legs and queues the CONNACK. It changes no record and ends no other session until the brokers
 // have accepted the credentials.
 func (s *session) open() error {
+	s.awaitPredecessors()
 	s.loadRecord()
 	s.prepareClaim()
 	s.placeWill()
@@ -173,6 +175,20 @@ func (s *session) open() error {
 	return nil
 }
 
+// awaitPredecessors lets a connection that has just ended pass on its last packets, before new legs displace its own.
+func (s *session) awaitPredecessors() {
+	limit := time.After(lingerTime)
+	for _, other := range s.srv.listSessions() {
+		if other.key == s.key && other.ctx.Err() != nil {
+			select {
+			case <-other.gone:
+			case <-limit:
+				return
+			}
+		}
+	}
+}
+
 // awaitLegs succeeds if one broker accepts the application and none refuses it.
 func (s *session) awaitLegs() error {
 	s.mu.Lock()
@@ -180,9 +196,11 @@ func (s *session) awaitLegs() error {
 	refused := func(l *leg) bool { return l.refusal != nil }
 	connected := func(l *leg) bool { return l.link != nil }
 	settled := func() bool {
-		return slices.ContainsFunc(s.legs, refused) || !slices.ContainsFunc(s.legs, func(l *leg) bool { return !l.tried })
+		return slices.ContainsFunc(s.legs, refused) ||
+			!slices.ContainsFunc(s.legs, func(l *leg) bool { return !l.tried })
 	}
-	s.waitUntil(s.ctx, s.srv.opts.ConnectTimeout, func() bool { return settled() || slices.ContainsFunc(s.legs, connected) })
+	begun := func() bool { return settled() || slices.ContainsFunc(s.legs, connected) }
+	s.waitUntil(s.ctx, s.srv.opts.ConnectTimeout, begun)
 	if slices.ContainsFunc(s.legs, connected) {
 		s.waitUntil(s.ctx, s.srv.timers.straggler, settled)
 	}

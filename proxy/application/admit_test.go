@@ -127,7 +127,6 @@ var badPackets = map[string]byte{
 	"\x30\x07\x00\x01a\x03\x23\x00\x01":    packet.CodeTopicAliasInvalid,
 	"\x30\x05\x00\x01a\x01\x7f":            mqtt.CodeMalformedPacket, // unknown property
 	"\x32\x06\x00\x01a\x00\x00\x00":        mqtt.CodeMalformedPacket, // packet identifier 0
-	"\x34\x06\x00\x01a\x00\x01\x00":        packet.CodeQoSUnsupported,
 	"\x80\x00":                             mqtt.CodeMalformedPacket, // flags
 	"\x82\x06\x00\x01\x00\x00\x01a":        mqtt.CodeMalformedPacket, // no options
 	"\x82\x03\x00\x01\x00":                 mqtt.CodeMalformedPacket, // no filter

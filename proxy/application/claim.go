@@ -75,7 +75,8 @@ func (s *session) prepareClaim() {
 	others := s.exchangeClaims(s.ctx, own)
 	for _, a := range s.srv.opts.Tables.Topology().Applications {
 		if a.ID.ClientID == s.key.ClientID {
-			others = append(others, Claim{ID: a.ID, Epoch: a.Connection, BrokerClientID: a.BrokerClientID, Clusters: a.Clusters})
+			others = append(others,
+				Claim{ID: a.ID, Epoch: a.Connection, BrokerClientID: a.BrokerClientID, Clusters: a.Clusters})
 		}
 	}
 	for _, other := range others {

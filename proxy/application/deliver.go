@@ -3,7 +3,9 @@ package application
 import (
 	"fmt"
 	"net"
+	"slices"
 	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -17,6 +19,9 @@ const (
 	legWindow = idsPerLeg / 4
 	// prefetch is the largest Receive Maximum that brokers are told.
 	prefetch = 4 * legWindow
+	// backlog is more than the fixed windows of RabbitMQ and EMQX, whose rate a pause would limit.
+	backlog  = 40
+	busyTime = time.Second
 )
 
 // deliveries are the messages on their way to the application. The session's lock guards them.
@@ -96,6 +101,20 @@ func (k *link) readPublish(h packet.Header) error {
 		s.deliverMessages()
 	}
 	return nil
+}
+
+// isBusy reports whether the leg has lately had a backlog, and no PUBACK of a broker is awaited.
+func (l *leg) isBusy() bool {
+	if l.unacked >= backlog {
+		l.backlogged = time.Now()
+	}
+	return l.session.outbound.open == 0 && time.Since(l.backlogged) < busyTime
+}
+
+// isBusy reports whether the application owes PUBACKs to busy legs, and to no others. The caller holds s.mu.
+func (s *session) isBusy() bool {
+	hurries := func(l *leg) bool { return l.unacked > 0 && !l.isBusy() }
+	return len(s.inbound.open) > 0 && !slices.ContainsFunc(s.legs, hurries)
 }
 
 func (l *leg) chargeInbox(cost int) {

@@ -137,7 +137,9 @@ func (d *dialer) buildConnect(v mqtt.Version, clean bool) []byte {
 	return mqtt.AppendConnect(nil, c)
 }
 
-func (d *dialer) shakeHands(ctx context.Context, c *fsm.Cluster, n fsm.Node, v mqtt.Version, clean bool) (*link, error) {
+func (d *dialer) shakeHands(
+	ctx context.Context, c *fsm.Cluster, n fsm.Node, v mqtt.Version, clean bool,
+) (*link, error) {
 	s := d.leg.session
 	local, _ := netip.ParseAddrPort(s.client.LocalAddr().String())
 	conn, err := s.srv.opts.Dial(ctx, c, n, proxyheader.Append(nil, s.client.Remote, local, s.client.TLS))
@@ -183,7 +185,8 @@ func readConnack(in *bufio.Reader, v mqtt.Version) (mqtt.Connack, error) {
 	if err != nil {
 		return connack, err
 	}
-	if connack.Version != v || connack.Code == mqtt.ReturnUnacceptableVersion || connack.Code == mqtt.CodeUnsupportedVersion {
+	if connack.Version != v || connack.Code == mqtt.ReturnUnacceptableVersion ||
+		connack.Code == mqtt.CodeUnsupportedVersion {
 		return connack, errOldProtocol
 	}
 	return connack, explainConnack(connack)
@@ -196,7 +199,8 @@ func explainConnack(c mqtt.Connack) error {
 	}
 	text := cause.Refusal(c.Code, c.Version == mqtt.V5, string(c.ReasonString))
 	for _, kind := range []mqtt.Refusal{
-		mqtt.RefuseBadCredentials, mqtt.RefuseNotAuthorized, mqtt.RefuseBanned, mqtt.RefuseClientID, mqtt.RefuseWillTopic,
+		mqtt.RefuseBadCredentials, mqtt.RefuseNotAuthorized, mqtt.RefuseBanned,
+		mqtt.RefuseClientID, mqtt.RefuseWillTopic,
 	} {
 		if kind.Code(c.Version) == c.Code {
 			return &refusal{kind, text}

@@ -59,7 +59,7 @@ func (s *session) noteDisconnect(body []byte) error {
 		return err
 	}
 	if s.expiry == 0 && d.SessionExpiry != nil && *d.SessionExpiry > 0 { // §3.14.2.2.2
-		return &packet.Error{Code: mqtt.CodeProtocolError, Text: "DISCONNECT sets a session expiry, but CONNECT had none"}
+		return &packet.Error{Code: mqtt.CodeProtocolError, Text: "only the DISCONNECT has a session expiry"}
 	}
 	if s.farewell = d; d.Code != mqtt.CodeSuccess {
 		s.farewell.Code = packet.CodeWithWill
@@ -95,7 +95,8 @@ func (s *session) finish() {
 	s.waitUntil(s.legsCtx, limit, s.isFlushed)
 	s.stopLegs()
 	if e.code != 0 {
-		s.out.buffer = mqtt.AppendDisconnect(s.out.buffer, s.connect.Version, e.code, e.text, "", s.connect.MaximumPacketSize)
+		c := &s.connect
+		s.out.buffer = mqtt.AppendDisconnect(s.out.buffer, c.Version, e.code, e.text, "", c.MaximumPacketSize)
 	}
 	s.out.close()
 	_ = s.client.SetWriteDeadline(time.Now().Add(lingerTime))

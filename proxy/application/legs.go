@@ -21,7 +21,8 @@ type leg struct {
 	stop    context.CancelFunc
 
 	link    *link     // nil while it is not connected
-	since   time.Time // of the last connect or loss
+	since   time.Time // of the last connect or loss, unless it is flapping
+	flaps   int       // links in a row that did not last
 	tried   bool      // the first attempt has ended
 	failure string    // why there is no link
 	refusal *refusal  // the broker's answer to the last attempt, if it was about the application
@@ -33,7 +34,8 @@ type leg struct {
 
 	inbox      queue[delivery]
 	inboxBytes int
-	unacked    int // deliveries that the application has not acknowledged
+	unacked    int       // deliveries that the application has not acknowledged
+	backlogged time.Time // when there were last many of those
 }
 
 // isWrittenOff reports whether the fleet knows a place to be down, and sends its devices elsewhere.
@@ -98,6 +100,9 @@ func (s *session) updateLegs(t *fsm.Topology) {
 	s.noteChange()
 }
 
+// isFlapping reports whether the broker keeps accepting the leg and closing it again.
+func (l *leg) isFlapping() bool { return l.flaps >= 3 && (l.link == nil || !l.link.hasLasted()) }
+
 // findLeg returns nil if there is none. The caller holds s.mu.
 func (s *session) findLeg(place fsm.Leg) *leg {
 	if i := slices.IndexFunc(s.legs, func(l *leg) bool { return l.place == place }); i >= 0 {
@@ -109,7 +114,8 @@ func (s *session) findLeg(place fsm.Leg) *leg {
 // addLeg adds a leg that updateLegs will start. The caller holds s.mu.
 func (s *session) addLeg(p fsm.Leg, slot uint16) *leg {
 	l := &leg{
-		session: s, place: p, slot: slot, since: time.Now(), failure: "no answer yet", owesUnsubscribe: map[string]bool{},
+		session: s, place: p, slot: slot, since: time.Now(), failure: "no answer yet",
+		owesUnsubscribe: map[string]bool{},
 	}
 	s.legs = append(s.legs, l)
 	return l
@@ -119,12 +125,11 @@ func (s *session) addLeg(p fsm.Leg, slot uint16) *leg {
 func (l *leg) keepConnected(ctx context.Context) {
 	s, d := l.session, &dialer{leg: l}
 	retry, wasAccepted := s.srv.timers.retry, false
-	for delay := retry; ; delay = min(2*delay, 20*retry) {
+	for delay := retry; ; delay = min(2*delay, 5*retry) {
 		k, err := d.connect(ctx)
 		if err == nil {
 			s.raiseClaim(ClaimPending)
-			began := time.Now()
-			if err, wasAccepted = k.serve(ctx), true; time.Since(began) > s.srv.timers.ping {
+			if err, wasAccepted = k.serve(ctx), true; k.hasLasted() {
 				delay = retry
 			}
 		}
@@ -135,10 +140,10 @@ func (l *leg) keepConnected(ctx context.Context) {
 			return
 		}
 		if l.noteFailure(err, wasAccepted) {
-			delay = 100 * retry // brokers ban clients that keep failing to log in
+			delay = 25 * retry // brokers ban clients that keep failing to log in
 		}
 		// A newer instance may have caused the loss. Connecting again would take the broker's session from it.
-		for superseded := true; superseded; superseded = k != nil && s.compareClaims(ctx) {
+		for superseded := true; superseded; superseded = (k != nil || s.ctx.Err() != nil) && s.compareClaims(ctx) {
 			if !pause(ctx, delay/2+rand.N(delay/2)) {
 				return
 			}

@@ -17,6 +17,8 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
+const takeoverAdvice = "check for another client with this identifier, and the cluster's --sharing"
+
 // link is one connection of a leg.
 type link struct {
 	session *session
@@ -25,6 +27,7 @@ type link struct {
 	conn    net.Conn
 	in      *bufio.Reader
 	version mqtt.Version
+	began   time.Time
 	stop    context.CancelCauseFunc
 
 	// From the CONNACK.
@@ -48,15 +51,16 @@ type link struct {
 
 func newLink(l *leg, n fsm.Node, conn net.Conn, v mqtt.Version) *link {
 	k := &link{
-		session: l.session, leg: l, node: n, conn: conn, version: v, shares: v == mqtt.V5,
+		session: l.session, leg: l, node: n, conn: conn, version: v, shares: v == mqtt.V5, began: time.Now(),
 		inFlight: map[uint16]*transfer{}, requests: map[uint16]*exchange{}, denied: map[string]byte{},
 	}
 	k.out.ready.L = &l.session.mu
+	source := gatherReads(conn, bufferBytes/8, &l.session.mu, l.isBusy)
 	k.in = bufio.NewReaderSize(readerFunc(func(p []byte) (int, error) {
 		if k.pingInterval > 0 { // only time spent reading counts as the broker's silence
 			_ = conn.SetReadDeadline(time.Now().Add(3 * l.session.srv.timers.ping))
 		}
-		return conn.Read(p)
+		return source.Read(p)
 	}), bufferBytes/2)
 	return k
 }
@@ -73,6 +77,8 @@ func (k *link) adoptConnack(c mqtt.Connack) (err error) {
 	k.offers, err = packet.DecodeProperties(c.Properties, mqtt.CONNACK)
 	return err
 }
+
+func (k *link) hasLasted() bool { return time.Since(k.began) > k.session.srv.timers.ping }
 
 // isOff reports whether a property of a CONNACK turns a feature off.
 func isOff(available *byte) bool { return available != nil && *available == 0 }
@@ -124,11 +130,15 @@ func (k *link) attach() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if l.subscribed && !k.sessionPresent && len(s.subs.filters) > 0 {
-		l.warning = "the broker had no session at " + time.Now().UTC().Format(time.RFC3339) + "; messages may be missing"
+		now := time.Now().UTC().Format(time.RFC3339)
+		l.warning = "the broker had no session at " + now + "; messages may be missing"
 		s.srv.metrics.gaps.WithLabelValues(s.listener.Name).Inc()
 		l.subscribed = false
 	}
-	l.link, l.since, l.tried, l.failure, l.refusal, l.owesClean = k, time.Now(), true, "", nil, false
+	l.link, l.tried, l.failure, l.refusal, l.owesClean = k, true, "", nil, false
+	if !l.isFlapping() {
+		l.since = time.Now()
+	}
 	if s.accepted {
 		k.restoreSubscriptions()
 	}
@@ -140,7 +150,13 @@ func (k *link) detach(why error) {
 	s, l := k.session, k.leg
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	l.link, l.since, l.failure = nil, time.Now(), "the connection ended"
+	l.link, l.failure = nil, "the connection ended"
+	if l.flaps++; k.hasLasted() {
+		l.flaps = 0
+	}
+	if !l.isFlapping() {
+		l.since = time.Now()
+	}
 	lost := makeUnavailable(l.name + ": " + why.Error())
 	for _, t := range k.inFlight {
 		t.settle(lost)
@@ -221,8 +237,7 @@ func (k *link) readControl(h packet.Header) error {
 	case mqtt.DISCONNECT:
 		d, _ := packet.ParseDisconnect(body, k.version) // the link ends either way
 		if d.Code == mqtt.CodeSessionTakenOver {
-			return errors.New("another connection took the session: another client has this identifier, " +
-				"or nodes that count as independent share their sessions")
+			return errors.New("another connection took the session; " + takeoverAdvice)
 		}
 		return fmt.Errorf("the broker sent DISCONNECT with reason code 0x%02X", d.Code)
 	}

@@ -24,7 +24,8 @@ type metrics struct {
 
 func newMetrics(srv *Server) *metrics {
 	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
-		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, append([]string{"listener"}, labels...))
+		labels = append([]string{"listener"}, labels...)
+		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
 	}
 	return &metrics{
 		srv:      srv,
@@ -33,7 +34,8 @@ func newMetrics(srv *Server) *metrics {
 		messages: counter("turnout_application_messages_total", "Messages to and from applications.", "direction"),
 		refusals: counter("turnout_application_refusals_total", "Refused messages and filters.", "reason"),
 		gaps:     counter("turnout_application_gaps_total", "Reconnects at which a broker no longer had the session."),
-		sessions: prometheus.NewDesc("turnout_application_sessions", "Connected applications.", []string{"listener"}, nil),
+		sessions: prometheus.NewDesc("turnout_application_sessions", "Connected applications.",
+			[]string{"listener"}, nil),
 		legs: prometheus.NewDesc("turnout_application_legs", "Broker connections that the connected applications need.",
 			[]string{"listener", "state"}, nil),
 	}

@@ -96,7 +96,7 @@ type timers struct {
 func makeDefaultTimers() timers {
 	return timers{
 		hold: 10 * time.Second, straggler: 3 * time.Second, write: 3 * time.Second, ask: 500 * time.Millisecond,
-		stall: 30 * time.Second, ping: 5 * time.Second, retry: 50 * time.Millisecond, check: time.Second,
+		stall: 30 * time.Second, ping: 5 * time.Second, retry: 200 * time.Millisecond, check: time.Second,
 	}
 }
 

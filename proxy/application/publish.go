@@ -67,16 +67,13 @@ func (s *session) queuePublish(h packet.Header, body []byte) error {
 	if err := p.Validate(); err != nil {
 		return err
 	}
-	if p.QoS == 2 && s.connect.Version == mqtt.V5 {
-		return &packet.Error{Code: packet.CodeQoSUnsupported, Text: "the maximum QoS is 1"}
-	}
 	out := &s.outbound
 	m := &message{Publish: p, cost: len(body), deadline: time.Now().Add(s.srv.timers.hold), after: s.subs.queued}
 	if out.open++; p.QoS > 0 {
 		out.unanswered.push(m)
 	}
-	if p.QoS == 2 {
-		if out.unreleased[p.ID] {
+	if p.QoS == 2 { // also in MQTT 5: common clients ignore Maximum QoS, and would resend after each DISCONNECT
+		if out.unreleased[p.ID] && s.connect.Version != mqtt.V5 { // only MQTT 3.1.1 resends on an open connection
 			m.Publish, m.finished = packet.Publish{ID: p.ID, QoS: p.QoS}, true
 			s.answerPublishes()
 			return nil
@@ -110,7 +107,7 @@ func (s *session) serveLane(key fsm.DeviceKey) {
 		s.answerPublishes()
 		if again {
 			s.mu.Unlock()
-			pause(s.legsCtx, 4*s.srv.timers.retry)
+			pause(s.legsCtx, s.srv.timers.retry)
 			s.mu.Lock()
 		}
 	}
@@ -162,8 +159,14 @@ func (s *session) sendMessages(key fsm.DeviceKey, messages []*message) {
 		legs, failure = s.selectLegs(places)
 	}
 	b := &batch{session: s, done: make(chan struct{})}
+	hopeless := slices.ContainsFunc(places, s.isLongDown)
 	for _, m := range messages {
 		m.failure = failure
+		// Held messages fill the application's window, which stops those for working brokers. But in MQTT 3.1.1 a
+		// refusal ends the connection, so there it comes as late as possible.
+		if hopeless && (m.QoS == 0 || s.connect.Version == mqtt.V5) {
+			m.deadline = time.Time{}
+		}
 		if key != "" && m.Retain && len(m.Payload) == 0 && m.attempts == 0 && len(legs) > 0 && legs[0].link != nil {
 			s.deleteRetainedElsewhere(m, legs)
 		}
@@ -172,6 +175,12 @@ func (s *session) sendMessages(key fsm.DeviceKey, messages []*message) {
 	b.start()
 	s.mu.Unlock()
 	b.await()
+}
+
+// isLongDown reports whether a leg has been without a link for longer than messages are held. The caller holds s.mu.
+func (s *session) isLongDown(place fsm.Leg) bool {
+	l := s.findLeg(place)
+	return l != nil && l.link == nil && time.Since(l.since) > s.srv.timers.hold
 }
 
 func explainRouteError(err error) outcome {
@@ -240,14 +249,15 @@ func (s *session) answerPublishes() {
 	for q := &s.outbound.unanswered; q.len() > 0 && (*q.first()).finished; {
 		m := *q.first()
 		ack := packet.Ack{Type: mqtt.PUBACK, ID: m.ID}
+		if m.QoS == 2 {
+			ack.Type = mqtt.PUBREC
+		}
 		switch {
 		case m.failure.reason != "" && s.connect.Version != mqtt.V5:
 			s.end(&ending{"refusal", 0, m.failure.text}) // MQTT 3.1.1 has no other way to refuse
 			return
 		case m.failure.reason != "":
 			ack.Codes, ack.Reason = []byte{m.failure.code}, m.failure.text
-		case m.QoS == 2:
-			ack.Type = mqtt.PUBREC
 		case !m.heard:
 			ack.Codes = []byte{packet.CodeNoSubscribers}
 		}

@@ -105,7 +105,7 @@ func TestMessageThatClosesTheLinkIsGivenUp(t *testing.T) {
 		for range maxSends {
 			w.east.link().expectMessage("poison")
 			w.east.link().Close()
-			pass(time.Second)
+			pass(2 * time.Second)
 		}
 		w.east.link().expectSilence()
 		app.expectAck(mqtt.PUBACK, 1, 0x80)
@@ -175,5 +175,28 @@ func TestRetainedMessageIsDeletedEverywhere(t *testing.T) {
 		w.connect(0, 0).send(&packet.Publish{Topic: []byte("devices/e/config"), Retain: true})
 		wantEqual(t, "retain", w.east.link().expectMessage("").Retain, true)
 		wantEqual(t, "retain", w.west.link().expectMessage("").Retain, true)
+	})
+}
+
+func TestQoS2DespiteMaximumQoS(t *testing.T) {
+	runWorld(t, func(t *testing.T, w *world) {
+		app := w.connect(0, 0)
+		for _, code := range []byte{mqtt.CodeNotAuthorized, 0} { // a refusal frees the identifier without a PUBREL
+			app.send(&packet.Publish{ID: 5, QoS: 2, Topic: []byte("devices/e/cmd")})
+			w.east.link().acknowledge(w.east.link().expectMessage("").ID, code)
+			app.expectAck(mqtt.PUBREC, 5, code)
+		}
+	})
+}
+
+func TestLongOutageIsRefusedAtOnce(t *testing.T) {
+	runWorld(t, func(t *testing.T, w *world) {
+		app := w.connect(0, 0)
+		w.west.behave(behaviour{down: true})
+		pass(time.Minute)
+		app.publish(1, "devices/w/cmd", "m")
+		pass(0)
+		wantEqual(t, "answers", len(app.got), 1)
+		app.expectAck(mqtt.PUBACK, 1, 0x80)
 	})
 }

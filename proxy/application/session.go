@@ -42,6 +42,7 @@ type session struct {
 	legsCtx  context.Context // ends later, when the last messages are sent
 	stopLegs context.CancelFunc
 	running  sync.WaitGroup // legs and lanes
+	gone     chan struct{}  // closed last
 
 	mu          sync.Mutex // guards what follows, and all legs and links
 	changed     sync.Cond  // a leg, a request or the room for packets of the application
@@ -68,6 +69,7 @@ func newSession(srv *Server, l *Listener, client preface.Client, c mqtt.Connect)
 	s.log = srv.opts.Logger.With("listener", l.Name, "client_id", fmt.Sprintf("%.64s", s.key.ClientID))
 	s.ctx, s.end = context.WithCancelCause(context.Background())
 	s.legsCtx, s.stopLegs = context.WithCancel(srv.ctx)
+	s.gone = make(chan struct{})
 	s.changed.L, s.out.ready.L, s.inbound.room.L = &s.mu, &s.mu, &s.mu
 	s.inbound.open = map[uint16]receipt{}
 	s.inbound.metric = srv.metrics.messages.WithLabelValues(l.Name, "received")
@@ -123,6 +125,8 @@ func (s *session) writePackets() {
 }
 
 func (s *session) readPackets(source io.Reader) error {
+	const fewAcks = 4 * backlog // bytes
+	source = gatherReads(source, fewAcks, &s.mu, s.isBusy)
 	in := bufio.NewReaderSize(readerFunc(func(p []byte) (int, error) {
 		var deadline time.Time
 		if s.connect.KeepAlive > 0 {

@@ -67,6 +67,25 @@ type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
+// gatherTime is the pause before a read that would most likely bring only a packet or two.
+const gatherTime = 500 * time.Microsecond
+
+// gatherReads saves system calls under load. Peers write each packet by itself, and a gateway that keeps up would
+// read and write each by itself too. So after a read of less than few bytes it pauses, but only while busy.
+func gatherReads(source io.Reader, few int, mu *sync.Mutex, busy func() bool) io.Reader {
+	last := few
+	return readerFunc(func(p []byte) (_ int, err error) {
+		mu.Lock()
+		wait := last < few && busy()
+		mu.Unlock()
+		if wait {
+			time.Sleep(gatherTime)
+		}
+		last, err = source.Read(p)
+		return last, err
+	})
+}
+
 func closeWrite(conn net.Conn) {
 	if half, ok := conn.(interface{ CloseWrite() error }); ok {
 		_ = half.CloseWrite()

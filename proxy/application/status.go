@@ -60,7 +60,8 @@ func (s *session) describe() Status {
 		if l := s.findLeg(p); l != nil {
 			described = l.describe()
 		} else if len(s.legs) == maxLegs {
-			described = LegStatus{Since: s.since, Problem: fmt.Sprintf("an application reaches at most %d brokers", maxLegs)}
+			described.Since = s.since
+			described.Problem = fmt.Sprintf("an application reaches at most %d brokers", maxLegs)
 		}
 		c := t.ClusterByID(p.Cluster)
 		n, _ := c.Node(p.Node)
@@ -75,9 +76,11 @@ func (l *leg) describe() LegStatus {
 	switch k := l.link; {
 	case k == nil:
 		status.Problem, status.Subscribed = l.failure, l.subscribed && l.session.expiry > 0
+	case l.isFlapping():
+		status.Problem = "the broker keeps closing the connection; " + takeoverAdvice
 	case len(k.denied) > 0:
 		text := slices.Min(slices.Collect(maps.Keys(k.denied)))
-		status.Problem = fmt.Sprintf("the broker refused the filter %.128q with reason code 0x%02X", text, k.denied[text])
+		status.Problem = fmt.Sprintf("the broker refused the filter %.128q with code 0x%02X", text, k.denied[text])
 	case l.session.subs.anyShared && !k.shares:
 		status.Problem = silentShare
 	case !l.subscribed && !l.session.subs.changing:

@@ -113,7 +113,8 @@ func (s *session) serveRequest(r packet.Request) {
 		s.mu.Lock()
 		for _, c := range changes {
 			if err != nil && c.applied && before[c.text] != s.subs.filters[c.text] {
-				c.result = outcome{mqtt.CodeUnspecifiedError, reasonNotStored, "the session cannot be stored: " + err.Error()}
+				text := "the session cannot be stored: " + err.Error()
+				c.result = outcome{mqtt.CodeUnspecifiedError, reasonNotStored, text}
 				s.undoChange(c, before)
 			}
 		}
@@ -159,7 +160,8 @@ func (s *session) beginChange(r packet.Request, f packet.Filter) *change {
 	return c
 }
 
-func (s *session) setFilter(f fsm.ApplicationFilter, send func(*link, fsm.ApplicationFilter) *exchange) (sent []*exchange) {
+func (s *session) setFilter(f fsm.ApplicationFilter, send func(*link, fsm.ApplicationFilter) *exchange) []*exchange {
+	var sent []*exchange
 	same := s.subs.filters[f.Filter] == f
 	s.subs.filters[f.Filter] = f
 	for _, l := range s.legs {

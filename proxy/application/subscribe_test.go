@@ -97,9 +97,26 @@ func TestSubscriptionIdentifierWithoutMQTT5(t *testing.T) {
 	runWorld(t, func(t *testing.T, w *world) {
 		w.west.behave(behaviour{only311: true})
 		app := w.connect(0, 0)
-		app.send(packet.Request{Type: mqtt.SUBSCRIBE, ID: 1, SubscriptionID: 9, Filters: []packet.Filter{{Text: "up/#"}}})
+		filters := []packet.Filter{{Text: "up/#"}}
+		app.send(packet.Request{Type: mqtt.SUBSCRIBE, ID: 1, SubscriptionID: 9, Filters: filters})
 		app.expectAck(mqtt.SUBACK, 1, 0)
 		w.west.link().publish(0, "up/1", "m")
 		wantEqual(t, "properties", string(app.expectMessage("m").Properties), "\x0b\x09")
+	})
+}
+
+func TestOneBrokerBehindTwoLegsIsNamed(t *testing.T) {
+	runWorld(t, func(t *testing.T, w *world) {
+		w.connect(0, 0)
+		_, node := w.addNode("alias", behaviour{})
+		w.brokers.Store("alias:1883", w.west)
+		w.AddCluster("alias", 1, node)
+		pass(time.Minute)
+		west, alias := w.findLeg("west"), w.findLeg("alias")
+		wantText(t, west.Problem+alias.Problem, "--sharing")
+		wantEqual(t, "the problem is a lasting one", time.Since(west.Since) > 30*time.Second, true)
+		w.Write(&fsm.RemoveCluster{Name: "alias"})
+		pass(10 * time.Second)
+		wantEqual(t, "problem", w.findLeg("west").Problem, "")
 	})
 }

@@ -39,7 +39,8 @@ func runWorld(t *testing.T, test func(*testing.T, *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{t: t, Tables: tables.New(t, fsm.Policy{Kind: fsm.PolicyRefuse})}
 		w.Write(&fsm.RaiseFeatures{Level: fsm.FeaturesFourth})
-		w.listener = Listener{Name: "apps", Clusters: []fsm.ClusterName{"*"}, Users: []string{"*"}, MaxPacketBytes: 1 << 20}
+		w.listener = Listener{Name: "apps", Clusters: []fsm.ClusterName{"*"}, Users: []string{"*"}}
+		w.listener.MaxPacketBytes = 1 << 20
 		for i := range w.gateways {
 			var err error
 			w.gateways[i], err = New(Options{

@@ -24,7 +24,6 @@ const (
 	CodeImplementation       byte = 0x83
 	CodeFilterInvalid        byte = 0x8F
 	CodeTopicAliasInvalid    byte = 0x94
-	CodeQoSUnsupported       byte = 0x9B
 	CodeSharedUnsupported    byte = 0x9E
 	CodeWildcardsUnsupported byte = 0xA2
 )

@@ -56,7 +56,8 @@ func (p *Publish) Validate() error {
 
 // AddSubscriptionID adds a Subscription Identifier (§3.3.2.3.8).
 func (p *Publish) AddSubscriptionID(id uint32) {
-	p.Properties = binary.AppendUvarint(append(slices.Clip(p.Properties), packets.PropSubscriptionIdentifier), uint64(id))
+	p.Properties = append(slices.Clip(p.Properties), packets.PropSubscriptionIdentifier)
+	p.Properties = binary.AppendUvarint(p.Properties, uint64(id))
 }
 
 func (p *Publish) makeHeader(v mqtt.Version) Header {

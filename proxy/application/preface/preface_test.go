@@ -36,7 +36,8 @@ const (
 
 var options = Options{
 	ProxyProtocol: proxyheader.Require, Trusted: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")},
-	WebSocketPath: "/mqtt", ForwardedHeader: "X-Real-IP", Forwarders: []netip.Prefix{netip.MustParsePrefix("192.0.2.1/32")},
+	WebSocketPath: "/mqtt", ForwardedHeader: "X-Real-IP",
+	Forwarders: []netip.Prefix{netip.MustParsePrefix("192.0.2.1/32")},
 }
 
 func TestAllSteps(t *testing.T) {

@@ -1,0 +1,112 @@
+//go:build integration
+
+// Package applications measures the application listener of bin/turnout in front of real Mosquittos.
+package applications
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/test/harness"
+	"github.com/turnout-mqtt/turnout/test/harness/await"
+)
+
+func check(b *testing.B, err error) {
+	b.Helper()
+	if err != nil {
+		b.Fatal(err)
+	}
+}
+
+// startServer runs a program whose last argument is a configuration file, and waits for its port.
+func startServer(b *testing.B, port int, config, path string, args ...string) (address string, pid int) {
+	file := filepath.Join(b.TempDir(), "config")
+	check(b, os.WriteFile(file, []byte(config), 0o600))
+	p, err := harness.StartProcess(b.Context(), harness.ProcessOptions{Path: path, Args: append(args, file)})
+	check(b, err)
+	b.Cleanup(func() { _ = p.Kill9() })
+	address = fmt.Sprint("127.0.0.1:", port)
+	await.Nil(b, path, func() error {
+		conn, err := net.Dial("tcp", address)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
+	return address, p.Pid()
+}
+
+// startBrokers starts Mosquittos that log nothing and drop nothing, each with a bridge from every source.
+func startBrokers(b *testing.B, n int, sources ...string) (addresses []string) {
+	ports, err := harness.FreePorts(n)
+	check(b, err)
+	path, err := exec.LookPath("mosquitto")
+	if err != nil {
+		path = "/usr/sbin/mosquitto"
+	}
+	for _, port := range ports {
+		config := "user root\nallow_anonymous true\nlog_dest none\nset_tcp_nodelay true\nmax_queued_messages 0\n"
+		config += fmt.Sprintf("listener %d 127.0.0.1\n", port)
+		for i, source := range sources {
+			config += fmt.Sprintf("connection b%d\naddress %s\ncleansession true\ntopic devices/# in 1\n", i, source)
+		}
+		address, _ := startServer(b, port, config, path, "-c")
+		addresses = append(addresses, address)
+	}
+	return addresses
+}
+
+// startGateway makes each broker a cluster, and returns the address for applications.
+func startGateway(b *testing.B, brokers []string) (address string, pid int) {
+	ports, err := harness.FreePorts(4)
+	check(b, err)
+	address, pid = startServer(b, ports[0], fmt.Sprintf(`data_dir: %s
+listeners: [{name: apps, address: "127.0.0.1:%d", role: application, clusters: ["*"], users: ["*"]}]
+api: {address: "127.0.0.1:%d"}
+peer: {address: "127.0.0.1:%d", gossip_address: "127.0.0.1:%d"}
+upstream: {allow: [127.0.0.0/8]}
+`, b.TempDir(), ports[0], ports[1], ports[2], ports[3]), "../../bin/turnout", "serve", "--config")
+	admin, err := client.New(client.Options{URL: fmt.Sprint("http://127.0.0.1:", ports[1])})
+	check(b, err)
+	for i, broker := range brokers {
+		spec := client.ClusterSpec{Driver: "static", Addresses: map[string]string{"n": broker}}
+		await.Nil(b, "cluster", func() error {
+			_, err := admin.PutCluster(b.Context(), fmt.Sprint("c", i), spec, client.WriteOptions{})
+			return err
+		})
+	}
+	for i := range brokers {
+		await.True(b, "node", func() bool {
+			nodes, _ := admin.Nodes(b.Context(), fmt.Sprint("c", i))
+			return len(nodes) == 1
+		})
+	}
+	return address, pid
+}
+
+func readResidentKiB(b *testing.B, pid int) (kib float64) {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	check(b, err)
+	_, rest, _ := strings.Cut(string(status), "RssAnon:")
+	_, err = fmt.Sscan(rest, &kib)
+	check(b, err)
+	return kib
+}
+
+// readCPUNanos returns the CPU time of all threads of a process.
+func readCPUNanos(pid int) (sum float64) {
+	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
+	for _, file := range files {
+		var nanos float64
+		text, _ := os.ReadFile(file) // a thread may have ended
+		_, _ = fmt.Sscan(string(text), &nanos)
+		sum += nanos
+	}
+	return sum
+}
