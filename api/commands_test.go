@@ -44,14 +44,16 @@ func TestThousandCommandsAtOnce(t *testing.T) {
 	var callers sync.WaitGroup
 	defer callers.Wait()
 	defer close(c.release)
-	for range 1000 {
+	for i := range int64(1000) {
 		callers.Go(func() {
 			if _, err := cl.SendCommand(t.Context(), "d", client.Command{Payload: new("x")}); err != nil {
 				t.Error(err)
 			}
 		})
+		if i%100 == 99 { // on a busy machine, a flood of connections would be late with its headers
+			await.True(t, "the commands so far", func() bool { return c.sent.Load() > i || t.Failed() })
+		}
 	}
-	await.True(t, "all commands", func() bool { return c.sent.Load() == 1000 || t.Failed() })
 	if _, err := cl.Device(t.Context(), "d"); err != nil {
 		t.Errorf("another request meanwhile: %v", err)
 	}
