@@ -55,7 +55,7 @@ func newLink(l *leg, n fsm.Node, conn net.Conn, v mqtt.Version) *link {
 		inFlight: map[uint16]*transfer{}, requests: map[uint16]*exchange{}, denied: map[string]byte{},
 	}
 	k.out.ready.L = &l.session.mu
-	source := gatherReads(conn, bufferBytes/8, &l.session.mu, l.isBusy)
+	source := gatherReads(conn, conn, bufferBytes/4, &l.session.mu, l.isBusy)
 	k.in = bufio.NewReaderSize(readerFunc(func(p []byte) (int, error) {
 		if k.pingInterval > 0 { // only time spent reading counts as the broker's silence
 			_ = conn.SetReadDeadline(time.Now().Add(3 * l.session.srv.timers.ping))

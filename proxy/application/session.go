@@ -125,8 +125,8 @@ func (s *session) writePackets() {
 }
 
 func (s *session) readPackets(source io.Reader) error {
-	const fewAcks = 4 * backlog // bytes
-	source = gatherReads(source, fewAcks, &s.mu, s.isBusy)
+	const fewAcks = 4 * legWindow // bytes
+	source = gatherReads(source, s.client.Socket, fewAcks, &s.mu, s.isBusy)
 	in := bufio.NewReaderSize(readerFunc(func(p []byte) (int, error) {
 		var deadline time.Time
 		if s.connect.KeepAlive > 0 {

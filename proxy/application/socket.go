@@ -72,14 +72,16 @@ const gatherTime = 500 * time.Microsecond
 
 // gatherReads saves system calls under load. Peers write each packet by itself, and a gateway that keeps up would
 // read and write each by itself too. So after a read of less than few bytes it pauses, but only while busy.
-func gatherReads(source io.Reader, few int, mu *sync.Mutex, busy func() bool) io.Reader {
+func gatherReads(source io.Reader, socket net.Conn, few int, mu *sync.Mutex, busy func() bool) io.Reader {
 	last := few
 	return readerFunc(func(p []byte) (_ int, err error) {
 		mu.Lock()
 		wait := last < few && busy()
 		mu.Unlock()
 		if wait {
+			setLowWater(socket, bufferBytes/2) // or the runtime's poller would still wake for each packet
 			time.Sleep(gatherTime)
+			setLowWater(socket, 1)
 		}
 		last, err = source.Read(p)
 		return last, err

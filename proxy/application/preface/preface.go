@@ -31,13 +31,14 @@ type Options struct {
 // Client is a connection that is ready for MQTT. Each Write must consist of whole packets.
 type Client struct {
 	net.Conn
+	Socket net.Conn       // below all layers
 	Remote netip.AddrPort // behind trusted proxies
 	TLS    proxyheader.TLSInfo
 }
 
 // Accept runs the steps. The caller sets a deadline before, and closes conn. Remote is set even after an error.
 func (o *Options) Accept(conn net.Conn) (Client, error) {
-	c := Client{Conn: conn}
+	c := Client{Conn: conn, Socket: conn}
 	c.Remote, _ = netip.ParseAddrPort(conn.RemoteAddr().String())
 	if err := o.readProxyHeader(&c); err != nil {
 		return c, fmt.Errorf("read PROXY header: %w", err)

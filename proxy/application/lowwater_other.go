@@ -1,0 +1,7 @@
+//go:build !linux
+
+package application
+
+import "net"
+
+func setLowWater(net.Conn, int) {}
