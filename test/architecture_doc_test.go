@@ -31,7 +31,7 @@ func TestArchitectureIsCurrent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, page := range []string{"ARCHITECTURE.md", "fsm/DESIGN.md", "node/peer/DESIGN.md", "proxy/DESIGN.md"} {
+	for _, page := range []string{"ARCHITECTURE.md", "fsm/DESIGN.md", "node/peer/DESIGN.md", "proxy/DESIGN.md", "proxy/application/DESIGN.md"} {
 		text, err := os.ReadFile(filepath.Join("..", filepath.FromSlash(page)))
 		if err != nil {
 			t.Fatal(err)
