@@ -40,7 +40,7 @@ type timing struct {
 	tick       time.Duration // between two looks at the other waits
 	greeting   time.Duration // the device's CONNACK waits for that of a source
 	slow       time.Duration // the device waits for a silent broker or for the switch
-	giveUp     time.Duration // a source may be silent
+	giveUp     time.Duration // a source may be silent; TCP needs that long to get through a full accept queue
 	ack        time.Duration // the device may leave all messages of a source unacknowledged
 	hold       time.Duration // newer messages wait for the queue, in total
 	pause      time.Duration // of silence before the marker
@@ -50,7 +50,7 @@ type timing struct {
 
 func defaultTiming() timing {
 	return timing{
-		tick: 50 * time.Millisecond, greeting: 250 * time.Millisecond, slow: 3 * time.Second, giveUp: 15 * time.Second,
+		tick: 50 * time.Millisecond, greeting: 250 * time.Millisecond, slow: 3 * time.Second, giveUp: 45 * time.Second,
 		ack: 30 * time.Second, hold: 5 * time.Minute, pause: 100 * time.Millisecond, settle: time.Second,
 		redelivery: 35 * time.Second,
 	}

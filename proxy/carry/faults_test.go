@@ -37,6 +37,15 @@ func TestOldBrokerIsSlow(t *testing.T) {
 	})
 }
 
+func TestRetryHoldsMessagesOnlyBriefly(t *testing.T) {
+	w := newWorld(t, mqtt.V311, 1)
+	w.Note(fsm.SessionChange{Owner: pump, At: w.place("east"), Connect: true}, nil)
+	w.shorten(&w.carrier.timing.greeting)
+	device, east := w.arrive("east", true)
+	east.send(w.message(1, 1, "new"))
+	device.expect(w.connack(true, 0), w.message(1, 1, "new"))
+}
+
 func TestRefusalIsRetriedAtTheNextConnect(t *testing.T) {
 	w := newWorld(t, mqtt.V311, 1)
 	device, east := w.arrive("east", false)
@@ -112,6 +121,23 @@ func TestUnconfirmedSwitch(t *testing.T) {
 		west.expect(disconnect, nil)
 		w.expectOutcome("west", fsm.CarryUnconfirmed)
 	})
+}
+
+func TestSwitchIsRetried(t *testing.T) {
+	w := newWorld(t, mqtt.V5, 1)
+	w.unconfirmed.Store(true)
+	w.carrier.timing.slow = soon
+	_, east := w.arrive("east", false)
+	east.grant(1)
+	west := w.resume("west")
+	west.send(w.connack(true, 0))
+	await.True(t, "a failed switch", func() bool {
+		left := w.tables.StoredSession(pump.Key, pump.Tenant).Left
+		return len(left) == 1 && left[0].Outcome == fsm.CarryUnconfirmed
+	})
+	w.unconfirmed.Store(false)
+	w.finishDrain(west)
+	w.expectOutcome("west", fsm.CarryDone)
 }
 
 func TestDeviceLeavesAfterItsQueue(t *testing.T) {

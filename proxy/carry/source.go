@@ -159,6 +159,9 @@ func (s *source) isBusy() bool { return s.state != closed || s.feed.open > 0 }
 // isWorthWaitingFor reports whether older messages may come from here soon.
 func (s *source) isWorthWaitingFor() bool {
 	t, slow := s.t, s.t.carrier.timing.slow
+	if t.restore.inPlace { // or a device whose connections are short would never get newer messages
+		slow = t.carrier.timing.greeting
+	}
 	switch {
 	case s.state == unopened:
 		return false // the target's SUBACK may be behind its messages; usually the device has no CONNACK yet

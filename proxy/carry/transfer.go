@@ -11,6 +11,11 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
+const (
+	maxTick       = 500 * time.Millisecond // short enough for a keep alive of one second
+	maxRetryPause = 30 * time.Second
+)
+
 // transfer carries the session of one device during one connection. It takes the steps in their order: prepare,
 // subscribe at the target, switch, drain, delete. Events only change state; advance then takes the steps that are due.
 type transfer struct {
@@ -30,7 +35,7 @@ type transfer struct {
 	sources []*source
 
 	// When each step was taken; zero until then.
-	prepared, subscribed, greeted, announced time.Time
+	started, prepared, subscribed, greeted, announced time.Time
 
 	switching bool      // Ledger.Switch is running
 	switched  bool      // and has succeeded
@@ -46,6 +51,7 @@ func (t *transfer) start(target *event.Conn, connack, rest []byte, from []fsm.Pl
 	c.running.Add(1)
 	t.ctx, t.cancel = context.WithCancel(c.ctx)
 	t.loop, t.timer.Fire, t.notes.before = target.Loop(), t.advance, t.announce
+	t.started = t.loop.Now()
 	for _, place := range from {
 		t.sources = append(t.sources, newSource(t, place, stored.Clean && place == stored.At))
 	}
@@ -71,6 +77,11 @@ func (t *transfer) hasPassed(d time.Duration, since time.Time) bool {
 	return !since.IsZero() && t.loop.Now().Sub(since) >= d
 }
 
+// backOff returns a pause that is a part of the transfer's age. While a gateway is down, transfers last and pile up.
+func (t *transfer) backOff(least, most time.Duration, parts int) time.Duration {
+	return max(least, min(most, t.loop.Now().Sub(t.started)/time.Duration(parts)))
+}
+
 // advance takes all steps that are due. It runs after every event, and at every tick until the transfer is finished.
 func (t *transfer) advance() {
 	defer t.layer.flush()
@@ -88,7 +99,7 @@ func (t *transfer) advance() {
 	if !t.subscribed.IsZero() && (t.restore.complete || gone || t.hasPassed(waits.settle, t.greeted)) {
 		t.announce()
 	}
-	if !t.announced.IsZero() && !t.switched && !t.switching && !now.Before(t.retryAt) && (!gone || t.retryAt.IsZero()) {
+	if t.isSwitchDue() {
 		t.switchPublishes()
 	}
 	t.limitHolding()
@@ -105,7 +116,7 @@ func (t *transfer) advance() {
 	if !busy {
 		t.finish()
 	} else if !t.timer.Armed() {
-		t.loop.Arm(&t.timer, now.Add(waits.tick))
+		t.loop.Arm(&t.timer, now.Add(t.backOff(waits.tick, maxTick, 40)))
 	}
 }
 
@@ -140,13 +151,23 @@ func (t *transfer) announce() {
 	t.notes.record(t.arrived)
 }
 
+// isSwitchDue allows a retry only for the confirmation. A connection that the device has silently left must not take
+// the session back from a later one.
+func (t *transfer) isSwitchDue() bool {
+	if t.announced.IsZero() || t.switched || t.switching {
+		return false
+	}
+	return t.retryAt.IsZero() || t.hasPassed(0, t.retryAt) && !t.layer.isGone() && t.isStillAtTarget()
+}
+
 func (t *transfer) switchPublishes() {
 	c, change := t.carrier, fsm.SessionChange{Owner: t.arrival.Owner, At: t.arrival.At, Connect: true}
 	change.Clean, t.switching = t.arrived.Clean, true
 	c.calls.Go(func() {
 		err := c.ledger.Switch(t.ctx, change)
 		t.loop.Post(func() {
-			t.switching, t.switched, t.retryAt = false, err == nil, t.loop.Now().Add(c.timing.slow)
+			t.switching, t.switched = false, err == nil
+			t.retryAt = t.loop.Now().Add(t.backOff(c.timing.slow, maxRetryPause, 8))
 			t.advance()
 		})
 	})
