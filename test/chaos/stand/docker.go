@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os/exec"
 	"strings"
 	"time"
@@ -150,8 +151,8 @@ func removeLeftovers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if len(containers) > 0 {
-		if _, err := docker(ctx, append([]string{"rm", "--force", "--volumes"}, containers...)...); err != nil {
+	for _, c := range containers { // one by one: Docker can miscount a network's endpoints when many leave at once
+		if _, err := docker(ctx, "rm", "--force", "--volumes", c); err != nil {
 			return err
 		}
 	}
@@ -161,7 +162,11 @@ func removeLeftovers(ctx context.Context) error {
 	}
 	for _, n := range networks {
 		if _, err := docker(ctx, "network", "rm", n); err != nil {
-			return err
+			if !strings.Contains(err.Error(), "active endpoints") {
+				return err
+			}
+			// Its containers are gone, so the count is wrong. The next run takes another address range.
+			slog.Warn("docker keeps an empty network until its daemon restarts", "network", n)
 		}
 	}
 	return nil
@@ -169,13 +174,12 @@ func removeLeftovers(ctx context.Context) error {
 
 // createNetwork makes the private network on the first range that is free on this machine, and returns the first two bytes of its addresses.
 func createNetwork(ctx context.Context) (network, base string, err error) {
-	network = prefix + "net"
 	for second := range 20 {
-		base = fmt.Sprintf("10.%d.", second+213)
+		network, base = fmt.Sprint(prefix, "net-", second), fmt.Sprintf("10.%d.", second+213)
 		if _, err = docker(ctx, "network", "create", "--label", label, "--subnet", base+"0.0/16", "--gateway", base+"0.1", network); err == nil {
 			return network, base, nil
 		}
-		if !strings.Contains(err.Error(), "overlap") {
+		if !strings.Contains(err.Error(), "overlap") && !strings.Contains(err.Error(), "already exists") {
 			break
 		}
 	}
