@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net/http"
 	"os"
 	"strings"
 	"syscall"
@@ -133,6 +134,17 @@ func findToken(tokens []token, presented string) (token, bool) {
 		return token{}, false
 	}
 	return tokens[found], true
+}
+
+// headerToken carries the token where a reverse proxy uses Authorization for its own login.
+const headerToken = "Turnout-Token"
+
+// presentedToken returns the token of a request. If it has headerToken, Authorization does not count.
+func presentedToken(h http.Header) (string, bool) {
+	if own := h.Values(headerToken); len(own) > 0 {
+		return own[0], len(own) == 1 && own[0] != ""
+	}
+	return bearer(h.Values("Authorization"))
 }
 
 // bearer takes the token out of Authorization headers (RFC 6750 section 2.1); two of them are as good as none.

@@ -119,7 +119,8 @@ func (a *API) followEvents(_ context.Context, in *followEventsInput) (*stream, e
 		life, cancel := context.WithCancel(ctx.Context())
 		defer cancel()
 		defer context.AfterFunc(a.life, cancel)()
-		go a.endWithToken(life, cancel, r.Header.Values("Authorization"))
+		presented, _ := presentedToken(r.Header)
+		go a.endWithToken(life, cancel, presented)
 		if sendEvents(w, nil, "") == nil {
 			a.events.FollowEvents(life, q, func(events []client.Event, position string) error { return sendEvents(w, events, position) })
 		}
@@ -127,7 +128,7 @@ func (a *API) followEvents(_ context.Context, in *followEventsInput) (*stream, e
 }
 
 // endWithToken ends a stream when its token is revoked or may not read any more.
-func (a *API) endWithToken(ctx context.Context, end context.CancelFunc, authorization []string) {
+func (a *API) endWithToken(ctx context.Context, end context.CancelFunc, presented string) {
 	tick := time.NewTicker(tokenCheck)
 	defer tick.Stop()
 	for seen := a.tokens.Load(); ; {
@@ -141,7 +142,6 @@ func (a *API) endWithToken(ctx context.Context, end context.CancelFunc, authoriz
 			continue
 		}
 		seen = tokens
-		presented, _ := bearer(authorization)
 		if t, ok := findToken(*tokens, presented); !ok || t.role < RoleRead {
 			end()
 			return

@@ -121,13 +121,16 @@ func (a *API) authorize(role Role) func(huma.Context, func(huma.Context)) {
 			next(ctx)
 			return
 		}
-		presented, ok := bearer(r.Header.Values("Authorization"))
+		presented, ok := presentedToken(r.Header)
 		var t token
 		if ok {
 			t, ok = findToken(*tokens, presented)
 		}
 		if !ok {
 			p := newProblem(http.StatusUnauthorized, client.CodeUnauthorized, "a valid bearer token is needed").with("WWW-Authenticate", `Bearer realm="turnout"`)
+			if r.Header.Values(headerToken) != nil { // after a 401, a browser forgets its password for the proxy
+				p = newProblem(http.StatusForbidden, client.CodeUnauthorized, "a valid token is needed in "+headerToken)
+			}
 			if a.failures.Allow() {
 				a.log.Warn("admin request without a valid token", "from", remoteIP(r), "method", r.Method, "route", ctx.Operation().Path, "request_id", info.id)
 			}

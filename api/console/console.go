@@ -35,6 +35,13 @@ var static embed.FS
 // versionMark stands for the version in addresses of index.html.
 const versionMark = "VERSION"
 
+// rootMark stands for the way from a view to the root of the admin API. Addresses are relative, so that a reverse proxy
+// can publish the console under any path.
+const rootMark = "ROOT/"
+
+// maxDepth is more levels than the address of any view has.
+const maxDepth = 16
+
 // file is a file as it is sent.
 type file struct {
 	kind         string
@@ -127,7 +134,10 @@ func ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	h.Set("Content-Type", f.kind)
 	body := f.text
-	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
+	if f == s.files["index.html"] {
+		depth := min(strings.Count(strings.TrimPrefix(r.URL.EscapedPath(), "/"), "/"), maxDepth)
+		body = bytes.ReplaceAll(body, []byte(rootMark), []byte(strings.Repeat("../", depth)))
+	} else if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
 		h.Set("Content-Encoding", "gzip")
 		body = f.packed
 	}

@@ -4,6 +4,7 @@ import (
 	"compress/gzip"
 	"io"
 	"net/http/httptest"
+	"net/url"
 	"regexp"
 	"strings"
 	"testing"
@@ -30,17 +31,12 @@ func TestFiles(t *testing.T) {
 	if index.Header().Get("Cache-Control") != "" {
 		t.Error("the page would be kept over an upgrade")
 	}
-	for _, view := range []string{"/console/", "/console/devices/a%2Fb", "/console/devices/x.js"} {
-		if w := get(view, false); w.Code != 200 || w.Body.String() != index.Body.String() {
-			t.Errorf("%s: %d, want the page", view, w.Code)
-		}
-	}
 	addresses := regexp.MustCompile(`(?:href|src)="([^"]+)"`).FindAllStringSubmatch(index.Body.String(), -1)
 	if len(addresses) < 5 {
 		t.Fatalf("the page loads %d files", len(addresses))
 	}
 	for _, a := range addresses {
-		plain, packed := get(a[1], false), get(a[1], true)
+		plain, packed := get("/"+a[1], false), get("/"+a[1], true)
 		if plain.Code != 200 || !strings.Contains(plain.Header().Get("Cache-Control"), "immutable") || plain.Header().Get("Content-Type") == "application/octet-stream" {
 			t.Errorf("%s: %d %v", a[1], plain.Code, plain.Header())
 		}
@@ -57,5 +53,23 @@ func TestFiles(t *testing.T) {
 	}
 	if w := get("/console/files/older/../console.go", false); w.Code != 404 {
 		t.Errorf("a file that does not exist: %d", w.Code)
+	}
+}
+
+// Every view gets the page, whose addresses lead to the files under the path at which the browser sees the gateway.
+func TestViewsUnderAnyPath(t *testing.T) {
+	script := regexp.MustCompile(`src="([^"]+)"`)
+	for _, view := range []string{"/console", "/console/", "/console/devices/a%2Fb", "/console/devices/x.js"} {
+		w := get(view, false)
+		found := script.FindStringSubmatch(w.Body.String())
+		if w.Code != 200 || found == nil {
+			t.Fatalf("%s: %d, want the page", view, w.Code)
+		}
+		for _, prefix := range []string{"", "/tools/iot"} {
+			page, _ := url.Parse("https://example.com" + prefix + view)
+			if file, err := page.Parse(found[1]); err != nil || !strings.HasPrefix(file.Path, prefix+"/console/files/") {
+				t.Errorf("%s loads %s, %v", page, file, err)
+			}
+		}
 	}
 }

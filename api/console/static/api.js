@@ -4,14 +4,17 @@
 export class Problem extends Error {
   constructor(status, body) {
     super(body.detail || 'the gateway could not answer')
-    this.status = status
+    this.status = body.code === 'unauthorized' ? 401 : status
     this.code = body.code || ''
     this.errors = body.errors || [] // {location, message}
     this.body = body
   }
 }
 
-const tokenKey = 'turnout-token'
+// base is the path under which a reverse proxy publishes the gateway, '' without one.
+export const base = new URL('../../..', import.meta.url).pathname.slice(0, -1)
+
+const tokenKey = 'turnout-token' + base // one host may publish several fleets
 const ranks = { read: 1, operate: 2, admin: 3 }
 
 // user is who is signed in. A gateway without tokens lets everybody do everything.
@@ -68,18 +71,23 @@ export async function send(method, path, { query, body, text, type, version, cre
     if (value !== undefined && value !== null && value !== '' && value !== false) q.set(name, value)
   }
   const head = new Headers(headers)
-  const token = sessionStorage.getItem(tokenKey)
-  if (token) head.set('Authorization', 'Bearer ' + token)
+  // Authorization and the status 401 may belong to a reverse proxy. With this header the gateway uses neither.
+  head.set('Turnout-Token', sessionStorage.getItem(tokenKey) || 'none')
   if (version) head.set('If-Match', `"${version}"`)
   head.set('Turnout-Revision', '3') // client.Revision: a field that a form leaves out is cleared
   if (create) head.set('If-None-Match', '*')
   if (body !== undefined) head.set('Content-Type', 'application/json')
   if (type) head.set('Content-Type', type)
-  const init = { method, headers: head, body: body === undefined ? text : JSON.stringify(body), signal, credentials: 'omit', cache: 'no-store' }
-  const answer = await fetch(path + (q.size ? '?' + q : ''), init).catch(lost)
+  const init = { method, headers: head, body: body === undefined ? text : JSON.stringify(body), signal,
+    credentials: 'same-origin', redirect: 'manual', cache: 'no-store' }
+  const answer = await fetch(location.origin + base + path + (q.size ? '?' + q : ''), init).catch(lost)
   if (answer.ok) return answer
+  const fromGateway = answer.headers.get('Content-Type') === 'application/problem+json'
+  if (answer.type === 'opaqueredirect' || answer.status === 401 && !fromGateway) {
+    throw new Problem(0, { detail: 'a proxy in front of the gateway asks for its login; load the page again' })
+  }
   const problem = new Problem(answer.status, await answer.json().catch(() => ({ detail: `something between you and the gateway answered ${answer.status}` })))
-  if (answer.status === 401 && user.role) dispatchEvent(new Event('signed-out')) // the token was revoked
+  if (problem.status === 401 && user.role) dispatchEvent(new Event('signed-out')) // the token was revoked
   throw problem
 }
 

@@ -1,6 +1,6 @@
 // The frame around the pages: who is signed in, the menu, and which page an address means.
 import { h, replace } from './dom.js'
-import { get, signIn, signOut, user } from './api.js'
+import { base, get, signIn, signOut, user } from './api.js'
 import { time } from './format.js'
 import { form } from './form.js'
 import { follow, onState, stop } from './live.js'
@@ -163,7 +163,7 @@ onState((state, before, reason) => {
 
 // elsewhere links to the same view on the other gateways, which have a console of their own.
 let others = []
-const elsewhere = () => others.length ? ['Also on ', others.map((g, i) => [i ? ', ' : '', h('a', { href: `${location.protocol}//${g.api_address}${location.pathname}`, target: '_self' }, g.name)])] : null
+const elsewhere = () => others.length ? ['Also on ', others.map((g, i) => [i ? ', ' : '', h('a', { href: `${location.protocol}//${g.api_address}${location.pathname.slice(base.length)}`, target: '_self' }, g.name)])] : null
 
 async function learnOthers() {
   const list = await get('/v1/gateways')

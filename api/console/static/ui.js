@@ -1,9 +1,9 @@
 // Parts that all pages use, so that they look and behave alike.
 import { h, s } from './dom.js'
-import { can } from './api.js'
+import { base, can } from './api.js'
 import { deviceName } from './format.js'
 
-export const root = '/console'
+export const root = base + '/console'
 
 // at is the address of a view: at`/devices/${key}`.
 export function at(parts, ...values) {
