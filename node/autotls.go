@@ -22,7 +22,12 @@ import (
 // InviteVariable holds an invite. It is no configuration key, because the configuration has no secrets.
 const InviteVariable = "TURNOUT_INVITE"
 
-const maxInviteBytes = 16 << 10
+const (
+	maxInviteBytes = 16 << 10
+	// fileName, in the data directory, has the name in the certificate. It outlives a replaced authority, because the
+	// other gateways accept this one under no other name.
+	fileName = "gateway-name"
+)
 
 // findInvite returns the value of InviteVariable. An empty one counts as set: the command that should have filled it
 // has failed, and the gateway must not found a cluster of its own instead.
@@ -71,12 +76,24 @@ func (c *Config) PrepareTLS(ctx context.Context, environ []string) error {
 	case !strings.EqualFold(c.Name, certificate.Subject.CommonName):
 		return fmt.Errorf("name: must be %s, as in the certificate in %s", certificate.Subject.CommonName, dir)
 	}
+	if c.readStoredName() != certificate.Subject.CommonName {
+		err := durable.WriteFile(filepath.Join(c.DataDir, fileName), []byte(certificate.Subject.CommonName+"\n"))
+		if err != nil {
+			return err
+		}
+	}
 	seed, err := dir.Seed()
 	if err != nil {
 		return err
 	}
 	c.Peer.AutoTLS, c.Peer.TLS, c.Peer.GossipKeysFile = false, dir.Files(), dir.GossipKeysFile()
 	return derivePeerAddresses(&c.Peer, seed)
+}
+
+// readStoredName returns the content of fileName, empty if there is none.
+func (c *Config) readStoredName() string {
+	text, _ := os.ReadFile(filepath.Join(c.DataDir, fileName))
+	return strings.TrimSpace(string(text))
 }
 
 // namedAfterHost reports whether the name is the default, which may be adapted to fit into a certificate.
@@ -121,6 +138,9 @@ func (c *Config) obtainCertificate(ctx context.Context, dir invite.Dir, token *i
 	}
 	if who.Cluster, err = datadir.ReadID(filepath.Join(c.DataDir, datadir.FileClusterID)); err != nil {
 		return err
+	}
+	if stored := c.readStoredName(); stored != "" && who.Cluster != "" {
+		who.Name = stored
 	}
 	switch {
 	case token != nil:

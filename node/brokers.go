@@ -23,6 +23,7 @@ const (
 	fileBrokers = "brokers"
 
 	brokersRetry = 100 * time.Millisecond
+	nodesTimeout = 30 * time.Second
 )
 
 // brokerList writes Options.Brokers into the tables. It applies only the difference to the last start, so a corrected
@@ -92,6 +93,7 @@ func (n *Node) applyBrokers(ctx context.Context) {
 		case fsm.CodeNoLeader, fsm.CodeUnknown, fsm.CodeTimeout, fsm.CodeConflict:
 			continue
 		case fsm.CodeOK:
+			n.awaitBrokerNodes(ctx)
 			err = durable.WriteFile(n.brokers.file, []byte(strings.Join(n.brokers.wanted, "\n")+"\n"))
 		}
 		if err != nil {
@@ -100,6 +102,23 @@ func (n *Node) applyBrokers(ctx context.Context) {
 			n.log.Warn("the policy refuses unknown devices; to route them: turnout policy set cluster default")
 		}
 		n.brokers.pending.Store(false)
+	}
+}
+
+// awaitBrokerNodes waits until the leader's discovery has turned the addresses into nodes, which devices need.
+func (n *Node) awaitBrokerNodes(ctx context.Context) {
+	for end := time.Now().Add(nodesTimeout); time.Now().Before(end) && ctx.Err() == nil; time.Sleep(brokersRetry) {
+		cluster := n.tables.Topology().Cluster(brokersCluster)
+		if cluster == nil {
+			return
+		}
+		missing := maps.Clone(cluster.Spec.Addresses)
+		for _, node := range cluster.Nodes {
+			delete(missing, node.Name)
+		}
+		if len(missing) == 0 {
+			return
+		}
 	}
 }
 

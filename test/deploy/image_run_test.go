@@ -71,6 +71,39 @@ func TestImageRuns(t *testing.T) {
 	}
 }
 
+// TestImageWithBroker wants a routed device and a protected console from one docker run.
+func TestImageWithBroker(t *testing.T) {
+	needImage(t)
+	ctx := bounded(t)
+	name := fmt.Sprintf("turnout-broker-%d", os.Getpid())
+	broker, err := harness.NewBroker(harness.BrokerOptions{Name: "b1@lab", Address: bridge(t, ctx) + ":0"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := broker.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { broker.Close() })
+	must(t, ctx, "docker", "run", "-d", "--name", name, "-p", "127.0.0.1::1884", "-p", "127.0.0.1::8080", image,
+		"serve", "--broker", broker.Address(), "--listen", ":1884")
+	defer remove(t, name)
+	var logs string
+	eventually(t, ctx, "the console's address", func() (bool, string) {
+		logs = must(t, ctx, "docker", "logs", name)
+		return strings.Contains(logs, "console at http://127.0.0.1:8080/ and data in /var/lib/turnout"), logs
+	})
+	for token, want := range map[string]int{printedToken.FindString(logs): http.StatusOK, "x": http.StatusUnauthorized} {
+		if got := askStatus(t, ctx, name, token); got != want {
+			t.Errorf("with token %q: %d", token, got)
+		}
+	}
+	d, err := harness.ConnectDevice(ctx, harness.DeviceOptions{Address: published(t, ctx, name, "1884"), ClientID: "m"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.Disconnect()
+}
+
 // documentedRun returns the arguments of the first `docker run` of docs/docker.md, with free ports and another name of container and volume.
 func documentedRun(t *testing.T, name string) []string {
 	t.Helper()

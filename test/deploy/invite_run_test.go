@@ -70,7 +70,8 @@ func TestOneCommand(t *testing.T) {
 	says(t, m.run("mosquitto_sub -p 1883 -t '#' -C 1 -W 60"), "hello")
 	m.await(asReader + regexp.MustCompile(`TURNOUT_URL=\S+`).FindString(log) + " " + lines[2] + " | grep meter-1")
 	console := regexp.MustCompile(`console at (\S+)`).FindStringSubmatch(log)[1]
-	says(t, m.run("curl --noproxy '*' -fsSL "+console), "<html")
+	const fetch = "python3 -c 'import sys, urllib.request as r; print(r.urlopen(sys.argv[1]).read())' "
+	says(t, m.run(asReader+fetch+console), "<html")
 }
 
 // TestFiveCommands follows docs/invites.md: a gateway with data grows to three voters, and then the authority is lost.
@@ -118,6 +119,8 @@ func TestFiveCommands(t *testing.T) {
 
 	stop(1)
 	checkHosts("lost", 2, 3)
+	removal := onHost(2, "turnout gateway remove $(cat /home/host1/.local/state/turnout/gateway-name)")
+	m.await("(" + removal + "); " + onHost(2, "turnout gateway list | grep -c :7400 | grep -x 2"))
 	stop(2)
 	m.run("rm -r /home/host2/.local/state/turnout/tls")
 	serve(2, "turnout serve --auto-tls --peer 10.0.0.2:7400", " serves ")
