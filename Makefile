@@ -61,7 +61,7 @@ install: ## install what `make build manual` made below PREFIX; DESTDIR is put b
 	install -m 0644 build/manual/completions/turnout.fish $(word 3,$(COMPLETIONS))
 	install -m 0644 LICENSE README.md $(SHARE)/doc/turnout
 	install -d $(SHARE)/doc/turnout/docs
-	install -m 0644 docs/*.md $(SHARE)/doc/turnout/docs
+	install -m 0644 docs/*.md docs/*.png $(SHARE)/doc/turnout/docs
 	install -m 0644 deploy/package/turnout.yaml $(SHARE)/doc/turnout/examples/turnout.yaml
 	install -m 0644 deploy/systemd/turnout.yaml $(SHARE)/doc/turnout/examples/cluster.yaml
 	if [ "$$(uname)" = Linux ]; then \
