@@ -12,8 +12,8 @@ var remedies = map[string]string{
 	alarmTransfer: "Wait a minute; if the alarm stays, restart this gateway.",
 	alarmStill:    "Look at the disk and the log of the gateway that is behind; if they are fine, restart this gateway, which leads.",
 	alarmClock:    "Check the time synchronisation on the host whose clock differs from most others.",
-	alarmExpiry: "Install a new peer certificate, for example from turnout gateway init-tls --renew; it is read within 30 s. " +
-		"With peer.auto_tls, start the gateway that holds the authority, or replace the authority.",
+	alarmExpiry: "Install a new peer certificate (turnout gateway init-tls --renew), " +
+		"or with peer.auto_tls start or replace the authority.",
 	alarmReload:   "Install files for peer.tls that belong together and name this gateway; they are read within 30 s.",
 	alarmConflict: "Stop the gateway that runs on the copied data directory, and empty that directory before you start it again.",
 	alarmKey:      "If you are changing the gossip keys, finish that; otherwise make gossip_keys_file the same on all gateways.",
