@@ -205,13 +205,21 @@ func play(
 		return nil, err
 	}
 	defer clients.Close()
+	stopMoves := s.MoveRoamers(ctx)
+	defer stopMoves()
 	if err := s.StartLoad(ctx); err != nil {
 		return nil, err
 	}
 	r.Add(history.Event{Kind: history.RunBegin, Text: fmt.Sprintf("seed %d, %s", o.Seed, o.Duration)})
 	played := n.Play(ctx, plan)
 	r.Add(history.Event{Kind: history.RunEnd})
-	checked, wrong := clients.Judge(ctx)
+	moves, roamed := s.AwaitRoaming(ctx, 1)
+	t.Logf("%d moves have carried the sessions of the roamers", moves)
+	checked, wrong := clients.Judge(ctx) // while they go on: a waiting session needs another CONNECT
+	stopMoves()
+	release, held := s.HoldRoamers(ctx) // or the last move would miss its devices, and raise an alarm
+	release()
+	played = errors.Join(played, roamed, held)
 	clients.Close()
 	applications.Checked, applications.Count = checked, len(wrong)
 	for _, text := range wrong {

@@ -214,7 +214,9 @@ func (f fault) restartAll(ctx context.Context) error {
 // operators pause meanwhile, so the restore may lose none of their writes.
 func (f fault) restoreBackup(ctx context.Context) error {
 	defer f.breaks([]string{"operators"}, false)()
-	if err := f.Stand.QuiesceLoad(ctx, endTimeout); err != nil {
+	release, err := f.Stand.HoldRoamers(ctx)
+	defer release()
+	if err := errors.Join(err, f.Stand.QuiesceLoad(ctx, endTimeout)); err != nil {
 		return err
 	}
 	led, _, err := f.Stand.Roles(ctx)

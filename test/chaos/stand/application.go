@@ -17,14 +17,15 @@ import (
 var queueingConfig = fmt.Sprintf("listener %d\nallow_anonymous true\nset_tcp_nodelay true\nmax_queued_messages 0\n",
 	mqttPort)
 
-// StartTraffic starts two Mosquitto clusters with devices, and applications that list them. The
+// StartTraffic starts four Mosquitto clusters with devices, and applications that list them. The
 // caller closes the result.
 func (s *Stand) StartTraffic(ctx context.Context) (*traffic.Traffic, error) {
 	if err := os.WriteFile(filepath.Join(s.dir, "config", "queueing.conf"), []byte(queueingConfig), 0o644); err != nil {
 		return nil, err
 	}
 	first := []int{1, 2}
-	added := each(first, func(n int) error { return s.addTrafficCluster(ctx, n) })
+	all := append([]int{roamersHome, roamersHome + 1}, first...)
+	added := each(all, func(n int) error { return s.addTrafficCluster(ctx, n) })
 	if err := errors.Join(added, s.Settle(ctx)); err != nil {
 		return nil, err
 	}
@@ -36,6 +37,7 @@ func (s *Stand) StartTraffic(ctx context.Context) (*traffic.Traffic, error) {
 	for _, n := range first { // new as well, but all streams flow before the first fault
 		s.traffic.AddDevices(fmt.Sprintf("%s:%d", s.proxy.address, mqttPort), listTrafficKeys(n), true)
 	}
+	s.traffic.AddRoamers(fmt.Sprintf("%s:%d", s.proxy.address, mqttPort), listRoamers())
 	if _, wrong := s.traffic.Judge(ctx); len(wrong) > 0 {
 		s.traffic.Close()
 		return nil, fmt.Errorf("applications before the first fault: %q", wrong)
@@ -55,14 +57,22 @@ func (s *Stand) ExtendTraffic(ctx context.Context) error {
 	return nil
 }
 
+func nameTrafficCluster(n int) string { return fmt.Sprint("app-", n) }
+
 func listTrafficKeys(n int) []string {
+	switch n {
+	case roamersHome:
+		return listRoamers()
+	case roamersHome + 1:
+		return nil
+	}
 	return []string{fmt.Sprintf("meter-%d-a", n), fmt.Sprintf("meter-%d-b", n)}
 }
 
 // addTrafficCluster returns when every gateway knows the devices of the cluster. One that did not would place them.
 func (s *Stand) addTrafficCluster(ctx context.Context, n int) error {
 	broker := &container{
-		name: fmt.Sprint("app-", n), address: s.address(26 + n), network: s.network, image: s.options.Around,
+		name: nameTrafficCluster(n), address: s.address(26 + n), network: s.network, image: s.options.Around,
 		mounts:  []string{filepath.Join(s.dir, "config") + ":/config:ro"},
 		command: []string{"/mosquitto", "-c", "/config/queueing.conf"},
 	}
@@ -71,7 +81,7 @@ func (s *Stand) addTrafficCluster(ctx context.Context, n int) error {
 	}
 	return s.retry(ctx, "add cluster "+broker.name, func(api *client.Client) error {
 		_, err := api.PutCluster(ctx, broker.name, client.ClusterSpec{
-			Driver: "static", Weight: new(uint32),
+			Driver: "static", Weight: new(uint32), CarrySessions: n >= roamersHome,
 			Addresses: map[string]string{"n": fmt.Sprintf("%s:%d", broker.address, mqttPort)},
 		}, client.WriteOptions{})
 		everywhere := client.WriteOptions{WaitAll: true, WaitTimeout: apiTimeout}

@@ -80,7 +80,8 @@ func gatewayConfig(name, address string, join []string) string {
 	return fmt.Sprintf(`name: %s
 listeners:
   - {name: mqtt, address: "0.0.0.0:%d"}
-  - {name: apps, address: "0.0.0.0:%[11]d", role: application, clusters: [app-1, app-2, app-3], users: [backend]}
+  - {name: apps, address: "0.0.0.0:%[11]d", role: application, users: [backend],
+     clusters: [app-1, app-2, app-3, app-4, app-5]}
 api: {address: "0.0.0.0:%[3]d", tokens_file: %[9]s, insecure: true}
 peer:
   address: "0.0.0.0:%[4]d"

@@ -50,6 +50,8 @@ type Load struct {
 
 // Stand is the whole. Its methods may be called from three goroutines at once: one each for gateways, broker clusters and load.
 type Stand struct {
+	roaming roaming
+
 	Gateways []*Gateway // that are to serve
 	Clusters []*Cluster
 	Records  string // directory of recordings

@@ -18,6 +18,7 @@ const (
 	pace       = 500 * time.Millisecond // between two messages of a stream
 	answerWait = 4 * time.Second        // for a CONNACK or a PUBACK
 	guestTime  = 4 * time.Second        // after which an application tries its own gateway again
+	napTime    = 2 * time.Second        // on average; a roamer that naps is awake for twice as long
 	finishWait = time.Minute
 )
 
@@ -32,9 +33,10 @@ type Traffic struct {
 
 // client is an application or a device.
 type client struct {
-	options    harness.DeviceOptions // Address is tried first
-	conn       atomic.Pointer[harness.Device]
-	subscribed chan struct{}
+	options     harness.DeviceOptions // Address is tried first
+	conn        atomic.Pointer[harness.Device]
+	subscribed  chan struct{}
+	roams, naps atomic.Bool
 }
 
 // Start connects one application to each address, so that the fault of any gateway hits one. An application resumes
@@ -55,14 +57,29 @@ func Start(ctx context.Context, addresses []string, balancer string) *Traffic {
 // not have the subscriptions of the applications yet.
 func (t *Traffic) AddDevices(address string, keys []string, newCluster bool) {
 	for i, key := range keys {
-		down := "devices/" + key + "/down"
-		device := t.startClient(harness.DeviceOptions{
-			Address: address, ClientID: key, Version: byte(4 + i%2), Subscribe: []string{down},
-		}, address)
-		t.startStreams(device, "devices/"+key+"/up", newCluster, t.applications...)
-		for _, application := range t.applications {
-			t.startStreams(application, down, false, device)
-		}
+		t.addDevice(address, key, byte(4+i%2), newCluster)
+	}
+}
+
+func (t *Traffic) addDevice(address, key string, version byte, newCluster bool) *client {
+	down := "devices/" + key + "/down"
+	device := t.startClient(harness.DeviceOptions{
+		Address: address, ClientID: key, Version: version, Subscribe: []string{down},
+	}, address)
+	t.startStreams(device, "devices/"+key+"/up", newCluster, t.applications...)
+	for _, application := range t.applications {
+		t.startStreams(application, down, false, device)
+	}
+	return device
+}
+
+// AddRoamers connects devices whose sessions are carried in moves. Every other one naps, so that messages queue up, and
+// drops its connection at any point of a carry.
+func (t *Traffic) AddRoamers(address string, keys []string) {
+	for i, key := range keys {
+		device := t.addDevice(address, key, byte(4+i/2%2), true)
+		device.roams.Store(true)
+		device.naps.Store(i%2 == 1)
 	}
 }
 
@@ -110,6 +127,7 @@ func (t *Traffic) stayConnected(c *client, balancer string) {
 		case o.Subscribe != nil:
 			o.Subscribe = nil
 			close(c.subscribed)
+		case c.roams.Load(): // a slow carry may say Session Present 0; a lost session shows as lost messages
 		case !conn.SessionPresent():
 			t.ledger.noteFault(fmt.Sprintf("%s was told at %s that it has no session", o.ClientID, o.Address))
 		}
@@ -117,6 +135,8 @@ func (t *Traffic) stayConnected(c *client, balancer string) {
 		var leave <-chan time.Time
 		if o.Address != c.options.Address {
 			leave = time.After(guestTime)
+		} else if c.naps.Load() {
+			leave = time.After(rand.N(4 * napTime))
 		}
 		select {
 		case <-conn.Done():
@@ -126,6 +146,12 @@ func (t *Traffic) stayConnected(c *client, balancer string) {
 		}
 		c.conn.Store(nil)
 		conn.Kill()
+		if c.naps.Load() {
+			select {
+			case <-time.After(rand.N(2 * napTime)):
+			case <-t.life.Done():
+			}
+		}
 	}
 }
 
