@@ -134,8 +134,10 @@ func TestSessionStaysUntilItsDeviceConnects(t *testing.T) {
 	for name, change := range map[string]func(*world){
 		"assignment":      func(w *world) { w.must(assign("d0", "east")) },
 		"two assignments": func(w *world) { w.must(assign("d0", "east"), assign("d0", "west")) },
-		"pin":             func(w *world) { w.must(&PutDevices{Changes: []DeviceChange{{Key: "d0", Pin: ptr(NodeName("w2"))}}}) },
-		"fallback":        func(*world) {},
+		"pin": func(w *world) {
+			w.must(&PutDevices{Changes: []DeviceChange{{Key: "d0", Pin: ptr(NodeName("w2"))}}})
+		},
+		"fallback": func(*world) {},
 		"drain": func(w *world) {
 			w.must(&SetNode{Cluster: "west", Node: "w1", Draining: true})
 			w.bind("d0", w.cluster("west"), w.place("w2").Node)

@@ -4,6 +4,6 @@
 // where publishes went: to the old place before the switch, and to the new one after it. The old broker keeps its
 // values, because deleting one would send an empty message to its subscribers.
 //
-// The [Store] talks to the brokers with the credentials of their clusters' channels. MQTT does not say when a broker has
-// sent all retained messages, so each listing ends with a subscription to a retained marker.
+// The [Store] talks to the brokers with the credentials of their clusters' channels. MQTT does not say when a broker
+// has sent all retained messages, so each listing ends with a subscription to a retained marker.
 package retained

@@ -112,7 +112,8 @@ func TestMessagesWaitForASleepingDevice(t *testing.T) {
 
 	backend := connectClient(t, harness.DeviceOptions{Address: s.applications, ClientID: "backend", CleanStart: true})
 	publishRetained(t, backend, pumpConfig, "first")
-	if err := backend.Publish(t.Context(), harness.Message{Topic: pumpCommands, Payload: []byte("a"), QoS: 1}); err != nil {
+	queued := harness.Message{Topic: pumpCommands, Payload: []byte("a"), QoS: 1}
+	if err := backend.Publish(t.Context(), queued); err != nil {
 		t.Fatal(err)
 	}
 	s.expect("device command pump --payload b", "outcome  offline")
@@ -153,7 +154,8 @@ func TestRabbitMQListsSubscriptions(t *testing.T) {
 	t.Setenv("RABBIT", harness.RabbitMQCredential)
 	n := rabbit.Nodes[0]
 	s := startSleeper(t, 1)
-	s.addCluster("west", fmt.Sprintf("--credential env:RABBIT --management-url %s --node %s=%s", n.ManagementURL, n.Name, n.Address))
+	s.addCluster("west",
+		fmt.Sprintf("--credential env:RABBIT --management-url %s --node %s=%s", n.ManagementURL, n.Name, n.Address))
 	s.carryUnnotedSession("could not be listed")
 }
 

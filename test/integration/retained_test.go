@@ -66,10 +66,11 @@ func publishRetained(t *testing.T, by *harness.Device, topic, payload string) {
 func copyBetween(t *testing.T, from, to string) func(fsm.DeviceKey) retained.Report {
 	w := tables.New(t, fsm.Policy{Kind: fsm.PolicyWeighted})
 	w.AddCluster("west", 1, tables.Up("from", from), tables.Up("to", to))
-	store := retained.NewStore(w.Tables, func(_ context.Context, _ *fsm.Cluster, n fsm.Node) (net.Conn, mqtt.Connect, error) {
+	dial := func(_ context.Context, _ *fsm.Cluster, n fsm.Node) (net.Conn, mqtt.Connect, error) {
 		conn, err := net.Dial("tcp", n.Address)
 		return conn, mqtt.Connect{ClientID: []byte(rand.Text())}, err
-	})
+	}
+	store := retained.NewStore(w.Tables, dial)
 	t.Cleanup(store.Close)
 	return func(key fsm.DeviceKey) (r retained.Report) {
 		from, to := fsm.Place{Cluster: 1, Node: 1}, fsm.Place{Cluster: 1, Node: 2}
@@ -110,7 +111,8 @@ func TestRetainedCopiesAreComplete(t *testing.T) {
 	}
 	copying.Wait()
 
-	reader := connectClient(t, harness.DeviceOptions{Address: to, ClientID: "r", Version: 5, Subscribe: []string{"devices/#"}})
+	reader := connectClient(t,
+		harness.DeviceOptions{Address: to, ClientID: "r", Version: 5, Subscribe: []string{"devices/#"}})
 	await.True(t, "all copies", func() bool { return len(reader.Received()) >= devices*topics })
 	for _, m := range reader.Received() {
 		if string(m.Payload) != m.Topic || !m.Retain || m.QoS != 1 || m.Properties.ContentType != "text/plain" {

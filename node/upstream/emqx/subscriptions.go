@@ -15,6 +15,10 @@ func (d restAPI) ListSubscriptions(ctx context.Context, clientID string) (*drive
 	if !found {
 		return nil, err
 	}
+	return parseSubscriptions(body)
+}
+
+func parseSubscriptions(body []byte) (*driver.Subscribed, error) {
 	var rows []struct {
 		Topic             string `json:"topic"`
 		QoS               byte   `json:"qos"`
