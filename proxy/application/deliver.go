@@ -20,7 +20,7 @@ const (
 	// prefetch is the largest Receive Maximum that brokers are told.
 	prefetch = 4 * legWindow
 	// backlog is more than the fixed windows of RabbitMQ and EMQX, whose rate a pause would limit.
-	backlog  = 40
+	backlog  = 100
 	busyTime = time.Second
 )
 

@@ -67,23 +67,30 @@ type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
-// gatherTime is the pause before a read that would most likely bring only a packet or two.
-const gatherTime = 500 * time.Microsecond
+// Bounds of the pause before a read that would most likely bring only a packet or two.
+const (
+	minGather = time.Millisecond
+	maxGather = 4 * time.Millisecond
+)
 
 // gatherReads saves system calls under load. Peers write each packet by itself, and a gateway that keeps up would
-// read and write each by itself too. So after a read of less than few bytes it pauses, but only while busy.
+// read and write each by itself too. So while busy, it pauses for as long as about few bytes take to arrive.
 func gatherReads(source io.Reader, socket net.Conn, few int, mu *sync.Mutex, busy func() bool) io.Reader {
-	last := few
+	last, period := few, minGather
 	return readerFunc(func(p []byte) (_ int, err error) {
 		mu.Lock()
-		wait := last < few && busy()
+		wait := last < 2*few && busy()
 		mu.Unlock()
 		if wait {
-			setLowWater(socket, bufferBytes/2) // or the runtime's poller would still wake for each packet
-			time.Sleep(gatherTime)
+			setLowWater(socket, bufferBytes)                                 // or the runtime's poller would still wake for each packet
+			time.Sleep(period - time.Duration(time.Now().UnixNano())%period) // all connections wake together
 			setLowWater(socket, 1)
 		}
-		last, err = source.Read(p)
+		if last, err = source.Read(p); last >= few {
+			period = max(period/2, minGather)
+		} else if wait && last < few/2 {
+			period = min(period*2, maxGather)
+		}
 		return last, err
 	})
 }

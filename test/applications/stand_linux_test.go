@@ -4,6 +4,7 @@
 package applications
 
 import (
+	"flag"
 	"fmt"
 	"net"
 	"os"
@@ -17,6 +18,16 @@ import (
 	"github.com/turnout-mqtt/turnout/test/harness/await"
 )
 
+var middleCPUs = flag.String("middle-cpus", "", "CPUs for the gateway and the Mosquitto with bridges, as for taskset")
+
+// pinMiddle gives the program between brokers and application its own CPUs, as on a machine of its own.
+func pinMiddle(command ...string) []string {
+	if *middleCPUs == "" {
+		return command
+	}
+	return append([]string{"taskset", "-c", *middleCPUs}, command...)
+}
+
 func check(b *testing.B, err error) {
 	b.Helper()
 	if err != nil {
@@ -25,7 +36,8 @@ func check(b *testing.B, err error) {
 }
 
 // startServer runs a program whose last argument is a configuration file, and waits for its port.
-func startServer(b *testing.B, port int, config, path string, args ...string) (address string, pid int) {
+func startServer(b *testing.B, port int, config string, command []string) (address string, pid int) {
+	path, args := command[0], command[1:]
 	file := filepath.Join(b.TempDir(), "config")
 	check(b, os.WriteFile(file, []byte(config), 0o600))
 	p, err := harness.StartProcess(b.Context(), harness.ProcessOptions{Path: path, Args: append(args, file)})
@@ -56,7 +68,11 @@ func startBrokers(b *testing.B, n int, sources ...string) (addresses []string) {
 		for i, source := range sources {
 			config += fmt.Sprintf("connection b%d\naddress %s\ncleansession true\ntopic devices/# in 1\n", i, source)
 		}
-		address, _ := startServer(b, port, config, path, "-c")
+		command := []string{path, "-c"}
+		if len(sources) > 0 {
+			command = pinMiddle(command...)
+		}
+		address, _ := startServer(b, port, config, command)
 		addresses = append(addresses, address)
 	}
 	return addresses
@@ -71,7 +87,7 @@ listeners: [{name: apps, address: "127.0.0.1:%d", role: application, clusters: [
 api: {address: "127.0.0.1:%d"}
 peer: {address: "127.0.0.1:%d", gossip_address: "127.0.0.1:%d"}
 upstream: {allow: [127.0.0.0/8]}
-`, b.TempDir(), ports[0], ports[1], ports[2], ports[3]), "../../bin/turnout", "serve", "--config")
+`, b.TempDir(), ports[0], ports[1], ports[2], ports[3]), pinMiddle("../../bin/turnout", "serve", "--config"))
 	admin, err := client.New(client.Options{URL: fmt.Sprint("http://127.0.0.1:", ports[1])})
 	check(b, err)
 	for i, broker := range brokers {
