@@ -106,7 +106,7 @@ func (n *notes) matchAnswer(packet []byte) {
 		switch {
 		case codes[i] >= firstRefusal:
 		case kind == mqtt.SUBACK:
-			change.Subscribe = append(change.Subscribe, fsm.Subscription{Filter: f.Filter, Options: f.Options, ID: f.ID})
+			change.Subscribe = append(change.Subscribe, fsm.Subscription(f))
 		default:
 			change.Unsubscribe = append(change.Unsubscribe, f.Filter)
 		}

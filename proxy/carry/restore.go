@@ -72,5 +72,6 @@ func (t *transfer) takeSuback(packet []byte) bool {
 
 func (t *transfer) noteDenied(sub fsm.Subscription) {
 	t.restore.denied = true
-	t.carrier.log.Debug("filter denied", "device", t.arrival.Owner.Key, "filter", sub.Filter[:min(len(sub.Filter), 256)])
+	shown := sub.Filter[:min(len(sub.Filter), 256)]
+	t.carrier.log.Debug("filter denied", "device", t.arrival.Owner.Key, "filter", shown)
 }

@@ -59,6 +59,14 @@ func TestSubscriptionsComeBeforeTheSwitch(t *testing.T) {
 	}
 }
 
+func TestOldBrokerGetsTheProxyHeader(t *testing.T) {
+	w := newWorld(t, mqtt.V311, 1)
+	w.tables.EditSpec(func(s *fsm.ClusterSpec) { s.ProxyProtocol = fsm.ProxyV2 })
+	_, east := w.arrive("east", false)
+	east.grant(1)
+	w.accept("west").expect(proxyHeader, mqtt.AppendReplay(nil, w.connect, 1))
+}
+
 func TestRetainedMessagesAreNotRepeated(t *testing.T) {
 	w := newWorld(t, mqtt.V311, 1)
 	device, east, west := w.beginMove()
@@ -78,6 +86,7 @@ func TestLongMessages(t *testing.T) {
 	device, east, west := w.beginMove()
 	marker := west.takeMarker()
 	older, newer := w.message(1, 1, strings.Repeat("o", 1<<20)), w.message(1, 1, strings.Repeat("n", 1<<20))
+	device.expectNothing() // east cannot answer a PINGREQ while its write blocks
 	go east.send(newer)
 	west.send(older)
 	device.expect(older)

@@ -124,7 +124,7 @@ func (w *world) shorten(wait *time.Duration) { w.onLoop(func() { *wait = soon })
 // arrive starts a session of the device that a broker has accepted.
 func (w *world) arrive(at fsm.ClusterName, present bool) (device, target *peer) {
 	w.tables.Assign(pump.Key, at)
-	a := Arrival{Owner: pump, At: w.place(at), Connect: mqtt.AppendConnect(nil, w.connect)}
+	a := Arrival{Owner: pump, At: w.place(at), Connect: mqtt.AppendConnect(nil, w.connect), ProxyHeader: proxyHeader}
 	a.Dial = func(to netip.AddrPort, h event.Handler) (*event.Conn, error) {
 		return w.loop.Dial(to, netip.AddrPort{}, h)
 	}
@@ -215,8 +215,9 @@ func (w *world) awaitPlainRelay() {
 }
 
 var (
-	disconnect = []byte{0xE0, 0}
-	pingresp   = []byte{0xD0, 0}
+	disconnect  = []byte{0xE0, 0}
+	proxyHeader = []byte("\x0d\x05PROXY") // shaped like a packet, so that a peer can read it
+	pingresp    = []byte{0xD0, 0}
 )
 
 // packet makes a short packet with empty properties between head and tail.

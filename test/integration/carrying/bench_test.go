@@ -60,7 +60,8 @@ func (w *world) runDevice(key string, filled func()) error {
 		if !moved {
 			out = mqtt.AppendSubscribe(out, mqtt.V311, queued+1, topic, 1)
 			for i := range byte(queued) {
-				out = mqtt.AppendPublish(out, mqtt.V311, mqtt.Publish{Topic: topic, Payload: []byte{i}, QoS: 1, ID: 1 + uint16(i)})
+				m := mqtt.Publish{Topic: topic, Payload: []byte{i}, QoS: 1, ID: 1 + uint16(i)}
+				out = mqtt.AppendPublish(out, mqtt.V311, m)
 			}
 		}
 		_, _ = conn.Write(out) // the read fails too

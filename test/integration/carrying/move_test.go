@@ -99,7 +99,8 @@ func (w *world) sendCommands(d *device, n int) {
 	for range n {
 		await.Nil(w, "a command to "+d.key, func() error {
 			d.sent++
-			res, err := w.api.SendCommand(w.ctx, d.key, client.Command{Payload: new(strconv.Itoa(d.sent)), QoS: new(uint8(1))})
+			command := client.Command{Payload: new(strconv.Itoa(d.sent)), QoS: new(uint8(1))}
+			res, err := w.api.SendCommand(w.ctx, d.key, command)
 			if err == nil && res.Outcome == "unknown" {
 				return fmt.Errorf("%+v", res)
 			}

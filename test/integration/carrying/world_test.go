@@ -150,7 +150,8 @@ func (w *world) dial(ctx context.Context, gateway, transport int) (net.Conn, err
 func (w *world) connectDirectly(cluster, id string, clean bool, filters ...string) *harness.Device {
 	w.Helper()
 	d, err := harness.ConnectDevice(w.ctx, harness.DeviceOptions{
-		Address: w.brokers[cluster], ClientID: id, Username: user, Password: password, CleanStart: clean, Subscribe: filters,
+		Address: w.brokers[cluster], ClientID: id, Username: user, Password: password, CleanStart: clean,
+		Subscribe: filters,
 	})
 	w.check(err)
 	w.Cleanup(d.Kill)
