@@ -22,6 +22,9 @@ const (
 	minScanPause = time.Second
 	maxScanPause = 5 * time.Second
 	lookupPause  = 20 * time.Microsecond
+	// A move waits for its devices before it orders twice as many. So after a scan that found some, a gateway pauses
+	// for visitPause for each session, if that is less than minScanPause.
+	visitPause = 2 * time.Microsecond
 	// orderDelay is the time between applying an order and following it. A closed device may reconnect at once through
 	// another gateway, which must have applied the order by then, or it would send the device back.
 	orderDelay = 250 * time.Millisecond
@@ -57,6 +60,7 @@ type Scheduler struct {
 	policies      []policy  // in the order of priority
 	scannedOrders uint64    // CloseOrders at the last scan
 	scanPlanned   bool      // scanAt includes orderDelay
+	settledOrders uint64    // CloseOrders at least orderDelay before scanAt
 	scanAt        time.Time // earliest time of the next scan
 	rescanAt      time.Time // when the first session that has to wait is due; zero: there is none
 	queues        []*queue  // in the order of priority
@@ -135,10 +139,16 @@ func (s *Scheduler) runStep(ctx context.Context, now time.Time) time.Duration {
 		if settled := now.Add(orderDelay); !s.scanPlanned && s.scanAt.Before(settled) {
 			s.scanAt = settled
 		}
+		if s.scanAt.Sub(now) >= orderDelay {
+			s.settledOrders = orders
+		}
 		if s.scanPlanned = now.Before(s.scanAt); s.scanPlanned {
 			pause = s.scanAt.Sub(now)
 		} else {
 			s.scanSessions(ctx, now, orders)
+			if s.needsScan.Load() {
+				pause = minPause
+			}
 		}
 	}
 	s.requests.moveInto(s.queueOf(queueKey{}), s.Sessions)
@@ -158,7 +168,7 @@ func (s *Scheduler) scanSessions(ctx context.Context, now time.Time, orders uint
 			q.ids = nil
 		}
 	}
-	pause := minScanPause
+	least, pause := minScanPause, time.Duration(0)
 	var c candidate
 	for one := range s.Sessions.Scan(0, false) {
 		if ctx.Err() != nil {
@@ -169,13 +179,27 @@ func (s *Scheduler) scanSessions(ctx context.Context, now time.Time, orders uint
 		}
 		pause += lookupPause
 		c = s.readCandidate(one, now)
+		if isAwaitedByMove(&c) {
+			least = min(least, visitPause*time.Duration(s.Sessions.Len()))
+			if v := c.record.Version; s.settledOrders < v && v <= s.Tables.CloseOrders() { // younger than orderDelay
+				s.needsScan.Store(true)
+				continue
+			}
+		}
 		for i := requestPolicy + 1; i < len(s.policies); i++ {
 			if d, due := s.policies[i].check(&c); due {
 				s.enqueueDue(&c, i, &d)
 			}
 		}
 	}
-	s.scanAt = now.Add(min(maxScanPause, pause))
+	s.scanAt = now.Add(min(maxScanPause, least+pause))
+}
+
+// isAwaitedByMove reports whether a move waits for the device of a session to connect elsewhere.
+func isAwaitedByMove(c *candidate) bool {
+	r := &c.record
+	live := r.Moved.Stage == fsm.StageLive || r.Moved.Stage == fsm.StageBackLive
+	return live && !r.Blocked && isMisplaced(c.Session, r, c.topo.ClusterByID(r.Cluster))
 }
 
 // readCandidate reads the topology after the record, so that it is not older: a pin must find its node.

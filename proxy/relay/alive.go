@@ -16,6 +16,7 @@ type question struct {
 	session *Session
 	ending  Ending
 	asked   time.Time
+	silence time.Duration // of the device, when it was asked
 	pause   time.Duration
 	timer   event.Timer
 }
@@ -27,11 +28,12 @@ func (s *Session) askFirst(e Ending) {
 		s.place(e)
 		return
 	}
-	if _, known := s.ends[FromDevice].LastHeard(); !known {
+	silence, known := s.ends[FromDevice].LastHeard()
+	if !known {
 		s.place(e) // not on Linux
 		return
 	}
-	q := &question{session: s, ending: e, asked: time.Now(), pause: settleEvery}
+	q := &question{session: s, ending: e, asked: time.Now(), silence: silence, pause: settleEvery}
 	q.timer.Fire = q.look
 	s.ends[FromDevice].AskPeer()
 	s.loop().Arm(&q.timer, s.loop().Now().Add(q.pause))
@@ -47,6 +49,7 @@ func (q *question) look() {
 	ago, known := s.ends[FromDevice].LastHeard()
 	switch {
 	case s.ended[FromDevice], known && ago+kernelTick < waited:
+	case known && ago+kernelTick < q.silence: // on a near network the answer comes within the first tick
 	case waited < s.rules.AnswerWait:
 		q.pause = min(2*q.pause, maxAskPause)
 		s.loop().Arm(&q.timer, s.loop().Now().Add(q.pause))
