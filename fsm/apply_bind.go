@@ -54,6 +54,9 @@ func (x *bindBatch) applyBinding(b *Binding, tenant Tenant, hash uint64) {
 	}
 	if r != l.row {
 		x.topo.keepSessions(&l.row, &r, 0)
+		if at == firstHome && x.topo.hasForeignSession(&l.row, tenant) {
+			r.sessions = r.sessions.with(0, StoredSession{})
+		}
 		x.tables.devices.write(l, b.Key, r)
 	}
 }

@@ -147,7 +147,21 @@ func (r *row) homeAt(slot int) Place {
 func (t *Topology) findSlot(r *row, tenant Tenant) (slot int, ok bool) {
 	d := r.device("")
 	slot = t.findHome(&d, tenant) - firstHome
-	return slot, slot <= r.others.Len()
+	return slot, slot <= r.others.Len() && (slot > 0 || !t.hasForeignSession(r, tenant))
+}
+
+// hasForeignSession reports whether a record without a cluster, which any tenant can take, may still have the session
+// of another one.
+func (t *Topology) hasForeignSession(r *row, tenant Tenant) bool {
+	switch {
+	case r.cluster != 0 || r.sessions == "" || !tenant.Known():
+		return false
+	case r.tenant.Known():
+		return t.Separates(r.tenant, tenant)
+	}
+	return slices.ContainsFunc(t.Rules.List(), func(rule Rule) bool {
+		return rule.Action == RuleCluster && !rule.Match.AsksOnlyForKey(t.Settings.Identity)
+	})
 }
 
 // sessionAt returns the session of a slot. A device that has not connected since the setting was turned on is presumed
