@@ -48,3 +48,18 @@ func TestConnectedSessionOutlivesARestore(t *testing.T) {
 		}
 	})
 }
+
+func TestSettingFindsADeviceThatIsAwayFromHome(t *testing.T) {
+	simulate(t, func(w *world) {
+		go w.FollowRestores(w.t.Context(), maps.All(map[fsm.SessionOwner]fsm.Place{pump: east}))
+		home := *w.Topology().ClusterByID(west.Cluster)
+		for _, on := range []bool{false, true} {
+			home.Spec.CarrySessions = on
+			w.Write(&fsm.PutCluster{Name: home.Name, Spec: home.Spec})
+			w.settle()
+		}
+		if s := w.settle(); s.At != east {
+			w.t.Fatalf("messages go to %v, and the device is at %v", s.At, east)
+		}
+	})
+}
