@@ -17,6 +17,7 @@ import (
 //   - Device records and draining nodes lose their orders to close sessions. Whoever was to be closed for a change of long ago is not closed for it again.
 //   - The moves of devices are the running ones, and they end. No record has the mark of one, so none can be reverted.
 //   - Running records of applications stay, and the backup adds the others.
+//   - Carried sessions stay where the running tables have them (carry_restore.go).
 //   - Settings and broker clusters that nobody could have proposed are refused (restorable.go).
 //   - The history of changes is the running one, which knows more than that of the backup. Only if it is empty, that of the backup is taken. The restore
 //     is the last entry.
@@ -29,6 +30,7 @@ type Rebase struct {
 	OtherCluster bool   // take a snapshot of another cluster of gateways
 	Changes      History
 	Author       *Author // who restores it, for the history; nil writes no entry
+	Sessions     *Tables // the running tables; nil takes the sessions of the snapshot
 	// CheckIdentity judges identity templates, whose form is not known here; nil judges none.
 	CheckIdentity func(string) error
 }
@@ -59,6 +61,9 @@ func (o Rebase) Copy(r io.Reader, w io.Writer) (SnapshotInfo, error) {
 	p.moves = o.Changes.moves.ended(o.Index, o.Author)
 	p.topo = o.topology(p.topo)
 	p.index = o.Index
+	if o.Sessions != nil && theirs == ours && p.topo.CarriesSessions() {
+		p.mergeSessions(o.Sessions.rows.Load())
+	}
 	p.devices.dropOrders()
 	if err := p.write(w); err != nil {
 		return SnapshotInfo{}, fmt.Errorf("write snapshot: %w", err)

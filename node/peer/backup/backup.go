@@ -139,7 +139,10 @@ func (b *Backups) Restore(ctx context.Context, r io.Reader, to Target, o Restore
 	begun := time.Now()
 	for try := 1; ; try++ {
 		onto := b.tables.Topology()
-		s, err := files.rebase(fsm.Rebase{Onto: onto, OtherCluster: o.OtherCluster, CheckIdentity: o.CheckIdentity, Changes: b.tables.History(), Author: o.Author}, to.LastIndex())
+		s, err := files.rebase(fsm.Rebase{
+			Onto: onto, OtherCluster: o.OtherCluster, CheckIdentity: o.CheckIdentity, Changes: b.tables.History(),
+			Author: o.Author, Sessions: b.tables,
+		}, to.LastIndex())
 		if fsm.CodeOf(err) == fsm.CodeUnsupported && onto.Features.Allowed() < b.tables.Knows() && time.Since(begun) < levelWait && ctx.Err() == nil {
 			try--
 			time.Sleep(levelRetry)
