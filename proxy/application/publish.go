@@ -168,7 +168,7 @@ func (s *session) sendMessages(key fsm.DeviceKey, messages []*message) {
 			m.deadline = time.Time{}
 		}
 		if key != "" && m.Retain && len(m.Payload) == 0 && m.attempts == 0 && len(legs) > 0 && legs[0].link != nil {
-			s.deleteRetainedElsewhere(m, legs)
+			s.deleteRetainedElsewhere(key, m, legs)
 		}
 		b.addMessage(m, legs)
 	}
@@ -219,7 +219,10 @@ func (s *session) selectLegs(places []fsm.Leg) (legs []*leg, _ outcome) {
 }
 
 // deleteRetainedElsewhere removes the values that a device left at its former places. The caller holds s.mu.
-func (s *session) deleteRetainedElsewhere(m *message, except []*leg) {
+func (s *session) deleteRetainedElsewhere(key fsm.DeviceKey, m *message, except []*leg) {
+	if record, _ := s.srv.opts.Tables.Device(key); record.Others.Len() > 0 {
+		return // a value elsewhere may be that of another tenant
+	}
 	for _, l := range s.legs {
 		if l.link != nil && !slices.Contains(except, l) && !l.link.out.isFull() {
 			l.link.sendUnwatched(packet.Publish{Topic: m.Topic, Retain: true})

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/application/packet"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
@@ -175,6 +176,25 @@ func TestRetainedMessageIsDeletedEverywhere(t *testing.T) {
 		w.connect(0, 0).send(&packet.Publish{Topic: []byte("devices/e/config"), Retain: true})
 		wantEqual(t, "retain", w.east.link().expectMessage("").Retain, true)
 		wantEqual(t, "retain", w.west.link().expectMessage("").Retain, true)
+	})
+}
+
+func TestRetainedMessageOfAnotherTenantStays(t *testing.T) {
+	runWorld(t, func(t *testing.T, w *world) {
+		rule := fsm.Rule{Name: "b", Match: fsm.RuleMatch{Listener: "b"}, Action: fsm.RuleCluster, Cluster: "west"}
+		w.Write(&fsm.PutRule{Rule: rule})
+		bind := func(name fsm.ClusterName, facts fsm.TenantFacts) {
+			c, tenant := w.Topology().Cluster(name), facts.Tenant(nil)
+			binding := fsm.Binding{Key: "both", Cluster: c.ID, Node: c.Nodes[0].ID}
+			w.Write(&fsm.Bind{Bindings: []fsm.Binding{binding}, Tenants: tenant[:], ByRule: true})
+		}
+		bind("east", fsm.TenantFacts{Listener: "a"})
+		bind("west", fsm.TenantFacts{Listener: "b", Rule: "b"})
+		app := w.connect(0, 0)
+		app.send(&packet.Publish{Topic: []byte("devices/both/config"), Retain: true})
+		w.east.link().expectMessage("")
+		app.publish(1, "devices/w/cmd", "the first at west")
+		w.west.link().expectMessage("the first at west")
 	})
 }
 
