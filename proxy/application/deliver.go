@@ -207,6 +207,10 @@ func (l *leg) deliverNext() bool {
 	}
 	d := l.inbox.pop()
 	l.chargeInbox(-d.cost)
+	if l.isLeftBehind(&d.Publish) {
+		receipt{d.link, d.ID, d.QoS}.send()
+		return true
+	}
 	if size := d.Size(s.connect.Version); !s.fitsApplication(size) {
 		d.link.dropOversized(&d.Publish, size, "the application's Maximum Packet Size")
 		return true

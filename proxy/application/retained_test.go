@@ -1,0 +1,47 @@
+package application
+
+import (
+	"testing"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/application/packet"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+)
+
+func TestCopiedRetainedMessageComesOnlyFromNewBroker(t *testing.T) {
+	runWorld(t, func(t *testing.T, w *world) {
+		note := func(c fsm.SessionChange) {
+			c.Owner = fsm.SessionOwner{Key: "e", ClientID: "e"}
+			w.Write(&fsm.NoteSessions{Changes: []fsm.SessionChange{c}})
+		}
+		moveTo := func(name fsm.ClusterName) fsm.Place {
+			c := w.Topology().Cluster(name)
+			spec, at := c.Spec, fsm.Place{Cluster: c.ID, Node: c.Nodes[0].ID}
+			spec.CarrySessions = true
+			w.Write(&fsm.PutCluster{Name: name, Spec: spec})
+			w.Assign("e", name)
+			note(fsm.SessionChange{At: at, Connect: true})
+			return at
+		}
+		east, west := moveTo("east"), moveTo("west")
+		app := w.connect(0, 0)
+		app.subscribe("devices/#", 1)
+		value := packet.Publish{Topic: []byte("devices/e/config"), Payload: []byte("v"), Retain: true}
+		w.east.link().send(&value)
+		app.expectMessage("v") // it is the only copy so far
+
+		note(fsm.SessionChange{At: west, Left: east, Outcome: fsm.CarryDone, Retained: fsm.RetainedCopied})
+		w.east.link().send(&value)
+		app.expectSilence()
+		w.west.link().send(&value)
+		app.expectMessage("v")
+		w.east.link().publish(0, "devices/e/config", "live")
+		app.expectMessage("live")
+
+		filters := []packet.Filter{{Text: "devices/e/#", RetainAsPublished: true}}
+		app.send(packet.Request{Type: mqtt.SUBSCRIBE, ID: 2, Filters: filters})
+		app.expectAck(mqtt.SUBACK, 2, 0)
+		w.east.link().send(&value)
+		app.expectMessage("v")
+	})
+}
