@@ -68,7 +68,7 @@ func TestBudgetsRefuse(t *testing.T) {
 				refused++
 				eventually(t, "its result", func() bool { return w.results(tc.result) == refused })
 			}
-			eventually(t, "all accounted for", func() bool { return w.gw.pendingCount.Load() == 0 && w.gw.Sessions() == 0 })
+			eventually(t, "all accounted for", func() bool { return w.gw.pendingCount.Load() == 0 && w.gw.sessions.Len() == 0 })
 			if w.results("accepted") == 0 || w.results("accepted") != len(b.seen()) {
 				t.Errorf("%d accepted, %d at the broker", w.results("accepted"), len(b.seen()))
 			}

@@ -68,7 +68,7 @@ func TestNoDescriptorIsLeft(t *testing.T) {
 		}
 	})
 	p.serves("at first")
-	eventually(t, "nothing left", func() bool { return p.gw.Sessions() == 0 && p.gw.pendingCount.Load() == 0 })
+	eventually(t, "nothing left", func() bool { return p.gw.sessions.Len() == 0 && p.gw.pendingCount.Load() == 0 })
 	before := openDescriptors(t)
 	const n = 5000
 	each(n, func(i int) {
@@ -112,7 +112,7 @@ func TestNoDescriptorIsLeft(t *testing.T) {
 			d.reset()
 		}
 	})
-	eventually(t, "nothing left", func() bool { return p.gw.Sessions() == 0 && p.gw.pendingCount.Load() == 0 })
+	eventually(t, "nothing left", func() bool { return p.gw.sessions.Len() == 0 && p.gw.pendingCount.Load() == 0 })
 	eventually(t, "all descriptors closed", func() bool { return openDescriptors(t) <= before })
 	if n := p.gw.admission.Sessions(); n != 0 {
 		t.Errorf("%d places are not given back", n)
@@ -271,7 +271,7 @@ func TestReaderThatStops(t *testing.T) {
 				_ = v.conn.Close()
 			}
 			floods.Wait()
-			eventually(t, "nothing left", func() bool { return p.gw.Sessions() == 0 })
+			eventually(t, "nothing left", func() bool { return p.gw.sessions.Len() == 0 })
 		})
 	}
 }

@@ -126,7 +126,7 @@ func TestRandomHistories(t *testing.T) {
 				_ = h.d.Close()
 				_ = h.b.Close()
 				visits <- nil
-				eventually(t, "nothing left", func() bool { return p.gw.Sessions() == 0 && p.gw.pendingCount.Load() == 0 })
+				eventually(t, "nothing left", func() bool { return p.gw.sessions.Len() == 0 && p.gw.pendingCount.Load() == 0 })
 			}
 		}
 		for cause, n := range want {

@@ -15,7 +15,7 @@ func TestIdleSessionsOfEachKind(t *testing.T) {
 		n = 100
 	}
 	p.serves("before all of them") // everything that the gateway keeps running has begun
-	eventually(t, "nobody", func() bool { return p.gw.Sessions() == 0 })
+	eventually(t, "nobody", func() bool { return p.gw.sessions.Len() == 0 })
 	before := runtime.NumGoroutine()
 	for _, kind := range kinds {
 		all := make([]*device, n)
@@ -46,7 +46,7 @@ func TestIdleSessionsOfEachKind(t *testing.T) {
 			return p.metric("turnout_relayed_packets_total", "direction", "from_device", "type", "pingreq") == float64(n)
 		})
 		each(n, func(i int) { _ = all[i].finish(); _, _ = all[i].ended(); _ = all[i].Close() })
-		eventually(t, "no session", func() bool { return p.gw.Sessions() == 0 })
+		eventually(t, "no session", func() bool { return p.gw.sessions.Len() == 0 })
 		eventually(t, "as many goroutines as before", func() bool { return runtime.NumGoroutine() <= before })
 		// The next kind counts anew.
 		p.gw.traffic.byID.Clear()

@@ -78,7 +78,7 @@ func TestUpstreamTLS(t *testing.T) {
 				}
 				_ = d.Close()
 			}
-			eventually(t, "no session", func() bool { return p.gw.Sessions() == 0 })
+			eventually(t, "no session", func() bool { return p.gw.sessions.Len() == 0 })
 		})
 	}
 }
@@ -291,7 +291,7 @@ func TestTalliesByCluster(t *testing.T) {
 		_ = c.(*net.TCPConn).CloseWrite()
 		expectEnd(t, c, nil)
 	}
-	eventually(t, "the ends", func() bool { return w.gw.Sessions() == 0 })
+	eventually(t, "the ends", func() bool { return w.gw.sessions.Len() == 0 })
 	for cluster, n := range map[string]float64{"west": 1, "east": 2} {
 		for _, of := range [][2]string{{"from_device", "publish"}, {"from_device", "disconnect"}, {"to_device", "connack"}} {
 			if got := count(cluster, of[0], of[1]); got != n {

@@ -51,7 +51,7 @@ func TestEveryKindAndVersion(t *testing.T) {
 			}
 			eventually(t, "the session's end", func() bool { return int(p.metric("turnout_session_ends_total", "cause", "device_end")) == i+1 })
 		}
-		eventually(t, "no session", func() bool { return p.gw.Sessions() == 0 })
+		eventually(t, "no session", func() bool { return p.gw.sessions.Len() == 0 })
 		if n := p.results("accepted"); n != len(versions) {
 			t.Errorf("%d accepted", n)
 		}
@@ -112,7 +112,7 @@ func TestProxyHeaderInFrontOfEachKind(t *testing.T) {
 						eventually(t, "the end", at.isClosed)
 						_, _ = d.ended()
 						_ = d.Close()
-						eventually(t, "no session", func() bool { return p.gw.Sessions() == 0 })
+						eventually(t, "no session", func() bool { return p.gw.sessions.Len() == 0 })
 					}
 				}
 			}
@@ -258,7 +258,7 @@ func TestViolationDuringTheSession(t *testing.T) {
 				if !bytes.Equal(v.got(), []byte{0xC0, 0}) {
 					t.Errorf("the broker got % x", v.got())
 				}
-				eventually(t, "no session", func() bool { return p.gw.Sessions() == 0 })
+				eventually(t, "no session", func() bool { return p.gw.sessions.Len() == 0 })
 			})
 		}
 		if n := p.metric("turnout_session_ends_total", "cause", tc.cause); n != 2 {
@@ -327,7 +327,7 @@ func TestCloseFrameBeforeTheAnswer(t *testing.T) {
 		answer <- struct{}{}
 		eventually(t, "the end at the broker", p.broker.seen()[seen].isClosed)
 		_ = d.Close()
-		eventually(t, "nothing left", func() bool { return p.gw.Sessions() == 0 && p.gw.pendingCount.Load() == 0 })
+		eventually(t, "nothing left", func() bool { return p.gw.sessions.Len() == 0 && p.gw.pendingCount.Load() == 0 })
 	}
 }
 
