@@ -108,7 +108,7 @@ func TestOrderedCloses(t *testing.T) {
 		expect(t, d, r.accept)
 		_ = d.Close()
 	}
-	x.sessions(0)
+	eventually(t, "all sockets closed", func() bool { return x.gw.sessions.Len() == 0 })
 	if n := len(x.east.seen()); n != len(rows) {
 		t.Errorf("%d visits in east", n)
 	}
