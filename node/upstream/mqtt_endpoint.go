@@ -14,8 +14,6 @@ import (
 const (
 	// maxLanes limits the connections to one broker that carry one command at a time.
 	maxLanes = 16
-	// silentPause is how long a broker is not dialed again after it let a connection time out.
-	silentPause = 5 * time.Second
 	// usualLevels is well below the limits that brokers have for the levels of a topic.
 	usualLevels = 32
 	// barrierFilter is never subscribed to. Its UNSUBACK proves that the broker has read all packets before it.
@@ -39,10 +37,10 @@ type mqttEndpoint struct {
 	listener mqttSlot    // its session is a *replySession
 	lanes    chan struct{}
 
-	mu          sync.Mutex // guards the following
-	idle        []mqttSession
-	silentUntil time.Time
-	silence     driver.Result
+	dials dialBreaker
+
+	mu   sync.Mutex // guards idle
+	idle []mqttSession
 }
 
 // mqttSlot holds a session that many commands use.
@@ -71,20 +69,9 @@ func newMQTTEndpoint(p *mqttPool, key mqttKey) *mqttEndpoint {
 
 // connect opens a session. Only the first commands wait for a silent broker.
 func (e *mqttEndpoint) connect(ctx context.Context, receive func(driver.Message)) (mqttSession, driver.Result) {
-	begun := time.Now()
-	e.mu.Lock()
-	until, r := e.silentUntil, e.silence
-	e.mu.Unlock()
-	if begun.Before(until) {
-		return nil, r
-	}
-	s, r := e.pool.connect(ctx, e.key, receive)
-	if s == nil && time.Since(begun) > connectTimeout/2 {
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		e.silentUntil, e.silence = time.Now().Add(silentPause), r
-	}
-	return s, r
+	return e.dials.tryDial(ctx, func(ctx context.Context) (mqttSession, driver.Result) {
+		return e.pool.connect(ctx, e.key, receive)
+	})
 }
 
 func (e *mqttEndpoint) publish(ctx context.Context, m driver.Message) driver.Result {
