@@ -67,11 +67,23 @@ func (w *world) follow(ctx context.Context, meters []*unit, to *site, begin func
 	if err := begin(); err != nil {
 		return err
 	}
-	for i, u := range meters {
+	// A move takes devices in any order, and waits for the first ones before it disconnects the rest.
+	disconnected := make(chan *unit, len(meters))
+	for _, u := range meters {
+		go func() {
+			select {
+			case <-u.conn.Done():
+				disconnected <- u
+			case <-ctx.Done():
+			}
+		}()
+	}
+	for i := range meters {
+		var u *unit
 		select {
-		case <-u.conn.Done():
+		case u = <-disconnected:
 		case <-ctx.Done():
-			return fmt.Errorf("%s is still connected to %s: %w", u.id, from.name, ctx.Err())
+			return fmt.Errorf("%d devices are still connected to %s: %w", len(meters)-i, from.name, ctx.Err())
 		}
 		u.site = to
 		if err := w.connect(ctx, u, w.via(i)); err != nil {
