@@ -60,8 +60,9 @@ install: ## install what `make build manual` made below PREFIX; DESTDIR is put b
 	install -m 0644 build/manual/completions/_turnout $(word 2,$(COMPLETIONS))
 	install -m 0644 build/manual/completions/turnout.fish $(word 3,$(COMPLETIONS))
 	install -m 0644 LICENSE README.md $(SHARE)/doc/turnout
-	install -d $(SHARE)/doc/turnout/docs
-	install -m 0644 docs/*.md docs/*.png $(SHARE)/doc/turnout/docs
+	for dir in $$(find docs -type d); do \
+	  install -d $(SHARE)/doc/turnout/$$dir && install -m 0644 $$dir/*.* $(SHARE)/doc/turnout/$$dir || exit; \
+	done
 	install -m 0644 deploy/package/turnout.yaml $(SHARE)/doc/turnout/examples/turnout.yaml
 	install -m 0644 deploy/systemd/turnout.yaml $(SHARE)/doc/turnout/examples/cluster.yaml
 	if [ "$$(uname)" = Linux ]; then \
@@ -120,7 +121,7 @@ fuzz: ## every fuzz target for FUZZTIME each
 bench: ## every benchmark; BENCH=regexp chooses
 	$(call in-modules,$(MODULES),$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...)
 
-compare: build ## the table of docs/benchmarks.md, beside HAProxy: about 20 minutes; COMPARE=quick about 4
+compare: build ## the table of docs/reference/benchmarks.md, beside HAProxy: about 20 minutes; COMPARE=quick about 4
 	$(GO) run $(APART) ./test/compare -quick=$(if $(filter quick,$(COMPARE)),true,false)
 
 image: build ## container image FROM scratch; needs a docker engine, Debian's ca-certificates (or CA_BUNDLE), no registry
@@ -155,7 +156,7 @@ chaos chaos-long: IMAGE_TEST = turnout-test:chaos
 CHAOSTEST = $(GO) test -tags chaos -count=1 -timeout 0 -v
 CHAOSIMAGES = -image $(IMAGE) -image-test $(IMAGE_TEST)
 
-chaos: image image-test ## docker containers under a seeded schedule of faults, 3 minutes: CHAOSFLAGS="-seed 7 -seeds 10" (docs/chaos.md)
+chaos: image image-test ## docker containers under a seeded schedule of faults, 3 minutes: CHAOSFLAGS="-seed 7 -seeds 10" (docs/reference/chaos.md)
 	$(CHAOSTEST) -run '^TestChaos$$' ./test/chaos $(CHAOSIMAGES) $(CHAOSFLAGS)
 
 chaos-long: image image-test ## the same for hours, CHAOSTIME=2h, and with builds that are broken on purpose, each of which has to be noticed

@@ -1,5 +1,5 @@
 # A gateway that serves this machine alone: everything listens on loopback, so neither TLS nor tokens are asked for.
-# docs/configuration.md explains every key; docs/first-cluster.md makes three gateways out of it.
+# docs/reference/configuration.md explains every key; docs/getting-started/first-cluster.md makes three gateways out of it.
 name: gw-1
 data_dir: ./turnout-data
 listeners:

@@ -87,9 +87,9 @@ func TestLoadRefuses(t *testing.T) {
 	}
 }
 
-// TestEveryKeyIsDocumented holds docs/configuration.md against the types.
+// TestEveryKeyIsDocumented holds docs/reference/configuration.md against the types.
 func TestEveryKeyIsDocumented(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join("..", "docs", "configuration.md"))
+	text, err := os.ReadFile(filepath.Join("..", "docs", "reference", "configuration.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

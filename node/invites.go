@@ -89,7 +89,7 @@ func (v *invites) CreateInvite(ctx context.Context, ttl time.Duration) (out clie
 		}
 	}
 	return out, fsm.NewError(fsm.CodeConflict, "",
-		"no gateway with the authority's key answers: start it, or replace the authority as docs/invites.md describes")
+		"no gateway with the authority's key answers: start it, or replace the authority as docs/getting-started/invites.md describes")
 }
 
 // answerCall answers callInvite.

@@ -55,7 +55,7 @@ func failingFleet(t *testing.T, ca *authority, cfg Config) *testGateway {
 	return newTestGateway(t, w, cfg)
 }
 
-// TestWhyDevicesFail lets a device fail in every way that docs/refusals.md lists, and reads the cause in the connection log.
+// TestWhyDevicesFail lets a device fail in every way that docs/reference/refusals.md lists, and reads the cause in the connection log.
 func TestWhyDevicesFail(t *testing.T) {
 	t.Parallel()
 	ca, other := newAuthority(t, "devices"), newAuthority(t, "strangers")
@@ -170,7 +170,7 @@ func TestWithoutConnectionLog(t *testing.T) {
 
 // TestEveryReasonHasAText: nobody has to guess what a reason means.
 func TestEveryReasonHasAText(t *testing.T) {
-	manual, err := os.ReadFile("../docs/refusals.md")
+	manual, err := os.ReadFile("../docs/reference/refusals.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,7 +180,7 @@ func TestEveryReasonHasAText(t *testing.T) {
 			t.Errorf("%s has no text", r)
 		}
 		if r != resultAccepted && !strings.Contains(string(manual), "`"+string(r)+"`") {
-			t.Errorf("docs/refusals.md does not explain %s", r)
+			t.Errorf("docs/reference/refusals.md does not explain %s", r)
 		}
 	}
 	for _, c := range relay.Causes() {

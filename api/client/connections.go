@@ -9,7 +9,7 @@ import (
 // Connection is what happened to a device at one gateway, once or several times: it was refused, it connected, or its session ended.
 type Connection struct {
 	Event       string              `json:"event" enum:"refused,connected,ended"`
-	Reason      string              `json:"reason" doc:"One of a fixed set; docs/refusals.md explains those of refused devices"`
+	Reason      string              `json:"reason" doc:"One of a fixed set; docs/reference/refusals.md explains those of refused devices"`
 	Detail      string              `json:"detail,omitempty" doc:"With the reason moved: reassigned, blocked, node_drained, node_lost, return_home or return_from_standby"`
 	Cause       string              `json:"cause" doc:"The reason in words"`
 	Count       uint32              `json:"count" doc:"How many times it happened"`

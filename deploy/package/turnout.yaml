@@ -1,5 +1,5 @@
 # A gateway that serves this machine alone: it listens on loopback, so it needs neither TLS nor tokens.
-# /usr/share/doc/turnout/docs/configuration.md explains every key, and /usr/share/doc/turnout/examples has a gateway of a cluster.
+# /usr/share/doc/turnout/docs/reference/configuration.md explains every key, and /usr/share/doc/turnout/examples has a gateway of a cluster.
 # Check a change with `turnout config check /etc/turnout/turnout.yaml`, then `systemctl restart turnout`.
 name: gw-1
 data_dir: /var/lib/turnout
@@ -13,5 +13,5 @@ bootstrap: {identity: "{client_id}", unknown: {policy: refuse}}
 # The unit waits 145 s for a stop: TimeoutStopSec must be 5 s over timeout.
 max_sessions: 50000
 shutdown: {close_rate: 500, timeout: 2m20s}
-# Scheduled backups. The unit lets the gateway write this directory; docs/backup.md says how to use another one.
+# Scheduled backups. The unit lets the gateway write this directory; docs/tasks/backup.md says how to use another one.
 # backup: {dir: /var/backups/turnout, every: 24h, keep: 7}

@@ -1,5 +1,5 @@
 # /etc/turnout/turnout.yaml of one gateway of three on hosts of their own, behind the load balancer of deploy/haproxy.cfg or deploy/nginx.conf.
-# What differs from host to host: name, peer.advertise, peer.gossip_advertise and the files of peer.tls. docs/configuration.md has every key.
+# What differs from host to host: name, peer.advertise, peer.gossip_advertise and the files of peer.tls. docs/reference/configuration.md has every key.
 name: gw-1
 data_dir: /var/lib/turnout
 listeners:
@@ -26,5 +26,5 @@ peer:
 # 50000 sessions / 500 a second + 10 s = 110 s, and a quarter more. TimeoutStopSec of the unit is 5 s over timeout.
 shutdown: {delay: 10s, close_rate: 500, timeout: 2m20s}
 log: {format: json}
-# Scheduled backups. The unit lets the gateway write this directory; docs/backup.md says how to use another one.
+# Scheduled backups. The unit lets the gateway write this directory; docs/tasks/backup.md says how to use another one.
 # backup: {dir: /var/backups/turnout, every: 24h, keep: 7}

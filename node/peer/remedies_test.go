@@ -10,13 +10,13 @@ import (
 	"testing"
 )
 
-// TestEveryAlarmHasRemedy reads the names of the alarms in alarms.go, so that a new one cannot be forgotten. It wants each explained in docs/health.md, too.
+// TestEveryAlarmHasRemedy reads the names of the alarms in alarms.go, so that a new one cannot be forgotten. It wants each explained in docs/reference/health.md, too.
 func TestEveryAlarmHasRemedy(t *testing.T) {
 	file, err := parser.ParseFile(token.NewFileSet(), "alarms.go", nil, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	docs, err := os.ReadFile("../../docs/health.md")
+	docs, err := os.ReadFile("../../docs/reference/health.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +36,7 @@ func TestEveryAlarmHasRemedy(t *testing.T) {
 			t.Errorf("%s: the remedy %q is not one sentence", name, remedy)
 		}
 		if !strings.Contains(string(docs), "`"+name+"`") {
-			t.Errorf("docs/health.md does not explain %s", name)
+			t.Errorf("docs/reference/health.md does not explain %s", name)
 		}
 		return true
 	})

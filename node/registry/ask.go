@@ -160,7 +160,7 @@ func (r *Registry) askAndCount(q *question) (answer proxy.Answer, err error) {
 	return answer, err
 }
 
-// request and reply are documented in docs/registry.md.
+// request and reply are documented in docs/tasks/registry.md.
 type request struct {
 	Device        string `json:"device"`
 	ClientID      string `json:"client_id"`

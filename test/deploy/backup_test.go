@@ -12,7 +12,7 @@ func TestUnitAllowsDocumentedBackups(t *testing.T) {
 	u := loadUnit(t)
 	writable := strings.Fields(strings.Join(u["ReadWritePaths"], " "))
 	example := regexp.MustCompile(`backup: \{dir: ([^,]+),`)
-	for _, name := range []string{"docs/backup.md", "deploy/systemd/turnout.yaml", "deploy/package/turnout.yaml"} {
+	for _, name := range []string{"docs/tasks/backup.md", "deploy/systemd/turnout.yaml", "deploy/package/turnout.yaml"} {
 		found := example.FindStringSubmatch(read(t, name))
 		if found == nil {
 			t.Fatalf("%s has no example of backup.dir", name)

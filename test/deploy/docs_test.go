@@ -17,7 +17,7 @@ var (
 	heading = regexp.MustCompile(`(?m)^#{1,6} (.+)$`)
 )
 
-// TestAlertsAreDocumented checks that the table of docs/alerts.md has one row for each alert rule, and no other.
+// TestAlertsAreDocumented checks that the table of docs/reference/alerts.md has one row for each alert rule, and no other.
 func TestAlertsAreDocumented(t *testing.T) {
 	var rules struct {
 		Groups []struct {
@@ -30,7 +30,7 @@ func TestAlertsAreDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 	rows := map[string]int{}
-	for _, m := range regexp.MustCompile(`(?m)^\| \[(Turnout\w+)\]\(#(\w+)\) \| [^|]+ \| [^|]+ \|$`).FindAllStringSubmatch(read(t, "docs", "alerts.md"), -1) {
+	for _, m := range regexp.MustCompile(`(?m)^\| \[(Turnout\w+)\]\(#(\w+)\) \| [^|]+ \| [^|]+ \|$`).FindAllStringSubmatch(read(t, "docs", "reference", "alerts.md"), -1) {
 		rows[m[1]]++
 		if m[2] != strings.ToLower(m[1]) {
 			t.Errorf("%s leads to %s", m[1], m[2])

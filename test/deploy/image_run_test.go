@@ -17,7 +17,7 @@ import (
 
 var printedToken = regexp.MustCompile(`(?m)^turnout_\S+$`)
 
-// TestImageRuns starts the image with the line of docs/docker.md: the API answers on the host with the printed token, the command line works in the
+// TestImageRuns starts the image with the line of docs/getting-started/docker.md: the API answers on the host with the printed token, the command line works in the
 // container by both names, a device reaches a broker, and a new container with the same volume goes on.
 func TestImageRuns(t *testing.T) {
 	needImage(t)
@@ -104,15 +104,15 @@ func TestImageWithBroker(t *testing.T) {
 	d.Disconnect()
 }
 
-// documentedRun returns the arguments of the first `docker run` of docs/docker.md, with free ports and another name of container and volume.
+// documentedRun returns the arguments of the first `docker run` of docs/getting-started/docker.md, with free ports and another name of container and volume.
 func documentedRun(t *testing.T, name string) []string {
 	t.Helper()
-	line := regexp.MustCompile(`(?m)^docker run .* turnout$`).FindString(read(t, "docs", "docker.md"))
+	line := regexp.MustCompile(`(?m)^docker run .* turnout$`).FindString(read(t, "docs", "getting-started", "docker.md"))
 	for _, change := range [][2]string{
 		{" 1883:1883 ", " 127.0.0.1::1883 "}, {" 127.0.0.1:8080:8080 ", " 127.0.0.1::8080 "}, {" --name turnout ", " --name " + name + " "}, {" turnout:/", " " + name + ":/"},
 	} {
 		if !strings.Contains(line, change[0]) {
-			t.Fatalf("docs/docker.md starts the image with %q, want%sin it", line, change[0])
+			t.Fatalf("docs/getting-started/docker.md starts the image with %q, want%sin it", line, change[0])
 		}
 		line = strings.Replace(line, change[0], change[1], 1)
 	}

@@ -86,7 +86,7 @@ func TestMakeInstall(t *testing.T) {
 	flags := []string{"-C", file(), "DESTDIR=" + dir, "PREFIX=/opt/turnout"}
 	must(t, ctx, "make", append(flags, "install")...)
 	must(t, ctx, filepath.Join(dir, "opt/turnout/bin/turnout"), "version")
-	for _, name := range []string{"share/man/man1/turnout.1", "share/zsh/site-functions/_turnout", "share/doc/turnout/examples/turnout.yaml", "share/doc/turnout/docs/configuration.md"} {
+	for _, name := range []string{"share/man/man1/turnout.1", "share/zsh/site-functions/_turnout", "share/doc/turnout/examples/turnout.yaml", "share/doc/turnout/docs/reference/configuration.md"} {
 		if _, err := os.Stat(filepath.Join(dir, "opt/turnout", name)); err != nil {
 			t.Error(err)
 		}

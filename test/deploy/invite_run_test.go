@@ -74,7 +74,7 @@ func TestOneCommand(t *testing.T) {
 	says(t, m.run(asReader+fetch+console), "<html")
 }
 
-// TestFiveCommands follows docs/invites.md: a gateway with data grows to three voters, and then the authority is lost.
+// TestFiveCommands follows docs/getting-started/invites.md: a gateway with data grows to three voters, and then the authority is lost.
 func TestFiveCommands(t *testing.T) {
 	m := newMachine(t)
 	m.run("dpkg -i " + released(t, "*_"+runtime.GOARCH+".deb"))
@@ -103,7 +103,7 @@ func TestFiveCommands(t *testing.T) {
 	says(t, refusal, "--auto-tls")
 	stop(1)
 
-	five := documentedLines(t, "docs/invites.md", "turnout ", 5)
+	five := documentedLines(t, "docs/getting-started/invites.md", "turnout ", 5)
 	serve(1, five[0], "console at")
 	m.run(onHost(1, five[1]))
 	m.run(onHost(1, five[2]))

@@ -14,22 +14,22 @@ import (
 // shell finds the blocks of a page that are marked as commands to run.
 var shell = regexp.MustCompile("(?ms)^```sh\n(.*?)^```$")
 
-// continued are the pages whose commands continue docs/first-cluster.md after its step 5, in an order in which they do not disturb each other.
-var continued = []string{"api.md", "commands.md", "clusters.md", "devices.md", "device-lists.md", "health.md", "backup.md", "security.md", "gateways.md", "sessions.md", "refusals.md", "changes.md", "events.md", "moves.md", "rules.md", "fleet-file.md", "metrics.md"}
+// continued are the pages whose commands continue docs/getting-started/first-cluster.md after its step 5, in an order in which they do not disturb each other.
+var continued = []string{"reference/api.md", "tasks/commands.md", "tasks/clusters.md", "tasks/devices.md", "tasks/device-lists.md", "reference/health.md", "tasks/backup.md", "tasks/security.md", "tasks/gateways.md", "tasks/sessions.md", "reference/refusals.md", "tasks/changes.md", "tasks/events.md", "tasks/moves.md", "tasks/rules.md", "tasks/fleet-file.md", "reference/metrics.md"}
 
 // elsewhere are the pages whose commands need more than a shell and brokers. Other tests of this package start what they describe.
-var elsewhere = []string{"docker.md", "install.md", "kubernetes.md"}
+var elsewhere = []string{"getting-started/docker.md", "getting-started/install.md", "getting-started/kubernetes.md"}
 
 // TestManual runs the commands of the manual as a reader does: one after the other in one shell. Each must succeed.
 func TestManual(t *testing.T) {
 	binary(t)
-	first := read(t, "docs", "first-cluster.md")
+	first := read(t, "docs", "getting-started", "first-cluster.md")
 	setup, _, found := strings.Cut(first, "\n## 6.")
 	if !found {
-		t.Fatal("docs/first-cluster.md has no step 6")
+		t.Fatal("docs/getting-started/first-cluster.md has no step 6")
 	}
 	t.Run("first-cluster", func(t *testing.T) { runManual(t, commands(first)) })
-	t.Run("secure-cluster", func(t *testing.T) { runManual(t, commands(read(t, "docs", "secure-cluster.md"))) })
+	t.Run("secure-cluster", func(t *testing.T) { runManual(t, commands(read(t, "docs", "getting-started", "secure-cluster.md"))) })
 	t.Run("reference", func(t *testing.T) {
 		script := commands(setup)
 		for _, page := range continued {
@@ -38,13 +38,13 @@ func TestManual(t *testing.T) {
 		runManual(t, script)
 	})
 
-	pages, err := filepath.Glob(file("docs", "*.md"))
+	pages, err := filepath.Glob(file("docs", "*", "*.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, path := range pages {
-		name := filepath.Base(path)
-		if commands(read(t, "docs", name)) != "" && !slices.Contains(slices.Concat(continued, elsewhere, []string{"first-cluster.md", "secure-cluster.md"}), name) {
+		name := filepath.Base(filepath.Dir(path)) + "/" + filepath.Base(path)
+		if commands(read(t, "docs", name)) != "" && !slices.Contains(slices.Concat(continued, elsewhere, []string{"getting-started/first-cluster.md", "getting-started/secure-cluster.md"}), name) {
 			t.Errorf("nobody runs the commands of docs/%s", name)
 		}
 	}

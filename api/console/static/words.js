@@ -1,6 +1,6 @@
 // Words of the API in plain English, and what to do about them.
 
-// results are the reasons for which devices are refused. docs/refusals.md has them all; one that is missing here is shown as it is.
+// results are the reasons for which devices are refused. docs/reference/refusals.md has them all; one that is missing here is shown as it is.
 const results = {
   unknown_device: ['Unknown device', 'Assign it to a cluster, or change the policy for unknown devices.'],
   blocked: ['Blocked', 'Unblock it if it may connect again.'],
@@ -49,7 +49,7 @@ export function reasonColor(id) {
 
 const sentenceCase = id => id.charAt(0).toUpperCase() + id.slice(1).replaceAll('_', ' ')
 
-// troubles are what discovery can say about a cluster or one of its nodes. docs/clusters.md explains them.
+// troubles are what discovery can say about a cluster or one of its nodes. docs/tasks/clusters.md explains them.
 const troubles = {
   removal_held: 'many nodes disappeared at once; remove those that are gone', probe_refused: 'missing, and upstream.allow forbids to look whether it answers', unlisted: 'it probably left its cluster',
   missing: 'it is down', invalid_entry: 'the management API lists an entry that cannot be used', too_many_nodes: 'too many nodes', same_address: 'another node has the same address, so devices reach only one of them',

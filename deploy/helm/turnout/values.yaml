@@ -9,7 +9,7 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: [] # names of Secrets
 
-# No limit of CPU: a process that is held back misses the heartbeats of Raft. docs/sizing.md has the sizes.
+# No limit of CPU: a process that is held back misses the heartbeats of Raft. docs/reference/sizing.md has the sizes.
 resources:
   requests: {cpu: "1", memory: 2Gi}
   limits: {memory: 4Gi}
@@ -37,7 +37,7 @@ listeners:
     tls:
       secretName: turnout-server # tls.crt and tls.key, as cert-manager writes them
       # clientCASecretName: devices-ca   # ca.crt: the authority of the devices' certificates
-    # config: {proxy_protocol: require, trusted: [10.0.0.0/8]}   # any other key of docs/configuration.md, "listeners"
+    # config: {proxy_protocol: require, trusted: [10.0.0.0/8]}   # any other key of docs/reference/configuration.md, "listeners"
 
 service:
   type: LoadBalancer # or NodePort or ClusterIP
@@ -85,7 +85,7 @@ monitoring:
   labels: {} # that your Prometheus selects by
   tokenSecretName: turnout-metrics # token: one with the role read
 
-# Other keys of docs/configuration.md. They win over what the chart writes.
+# Other keys of docs/reference/configuration.md. They win over what the chart writes.
 config: {}
 
 # For the pods.
