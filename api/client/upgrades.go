@@ -1,0 +1,41 @@
+package client
+
+import "time"
+
+// The states of an Upgrade.
+const (
+	UpgradeRunning = "running"
+	UpgradeDone    = "done"   // the new process has taken over
+	UpgradeFailed  = "failed" // Error says why
+)
+
+// Upgrade is one attempt of a gateway to hand its listeners and sessions to a new process.
+type Upgrade struct {
+	ID          string         `json:"id" doc:"Identifies the attempt"`
+	State       string         `json:"state" enum:"running,done,failed"`
+	Error       string         `json:"error,omitempty" doc:"Why it failed"`
+	FromRelease string         `json:"from_release"`
+	ToRelease   string         `json:"to_release,omitempty" doc:"Absent until the new process has answered"`
+	Started     time.Time      `json:"started"`
+	Ended       time.Time      `json:"ended,omitzero"`
+	Kept        int            `json:"kept" doc:"Sessions that the new process took over"`
+	NotKept     []SessionGroup `json:"not_kept,omitempty" doc:"Sessions that cannot move and end as in a drain"`
+	Lost        int            `json:"lost" doc:"Sessions that were cut off because a process failed in the middle"`
+}
+
+// SessionGroup counts the sessions that an upgrade cannot keep for one reason.
+type SessionGroup struct {
+	Reason   string `json:"reason" doc:"For people"`
+	Sessions int    `json:"sessions"`
+}
+
+// UpgradePlan says what an upgrade would do now.
+type UpgradePlan struct {
+	Program      string         `json:"program" doc:"Path of the program that the gateway would start"`
+	FromRelease  string         `json:"from_release"`
+	ToRelease    string         `json:"to_release,omitempty" doc:"Release of that program, if it is known"`
+	Obstacle     string         `json:"obstacle,omitempty" doc:"Why the upgrade would fail"`
+	Kept         int            `json:"kept" doc:"Sessions that would stay connected"`
+	NotKept      []SessionGroup `json:"not_kept,omitempty" doc:"Sessions that would end as in a drain"`
+	Applications int            `json:"applications" doc:"Connections of applications, which would reconnect"`
+}
