@@ -168,7 +168,9 @@ func specFrom(in *client.ClusterSpec) fsm.ClusterSpec {
 		setTo(&s.Channel.MaxBytes, c.MaxBytes)
 	}
 	if t := in.TLS; t != nil {
-		s.TLS = &fsm.UpstreamTLS{ServerName: t.ServerName, CA: t.CA, Insecure: t.Insecure, Cert: t.Cert, Key: t.Key}
+		s.TLS = &fsm.UpstreamTLS{
+			ServerName: t.ServerName, CA: t.CA, Insecure: t.Insecure, Cert: t.Cert, Key: t.Key, HandOver: t.HandOver,
+		}
 	}
 	s.ProxyProtocol, s.ConnectsPerSecond, s.NodeConnectsPerSecond = in.ProxyProtocol, in.ConnectsPerSecond, in.NodeConnectsPerSecond
 	s.Sharing = in.Sharing
@@ -208,7 +210,9 @@ func specJSON(s *fsm.ClusterSpec) client.ClusterSpec {
 		}
 	}
 	if t := s.TLS; t != nil {
-		out.TLS = &client.UpstreamTLS{ServerName: t.ServerName, CA: t.CA, Insecure: t.Insecure, Cert: t.Cert, Key: t.Key}
+		out.TLS = &client.UpstreamTLS{
+			ServerName: t.ServerName, CA: t.CA, Insecure: t.Insecure, Cert: t.Cert, Key: t.Key, HandOver: t.HandOver,
+		}
 	}
 	return out
 }

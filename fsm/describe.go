@@ -257,4 +257,5 @@ func (d *differ) tls(old, now *UpstreamTLS) {
 	d.secret("tls.cert", was.Cert, is.Cert)
 	d.secret("tls.key", was.Key, is.Key)
 	d.add("tls.insecure", boolText(was.Insecure), boolText(is.Insecure))
+	d.add("tls.hand_over", boolText(was.HandOver), boolText(is.HandOver))
 }

@@ -30,6 +30,7 @@ func TestNewDriversWaitForAllGateways(t *testing.T) {
 	for _, spec := range []ClusterSpec{
 		{Driver: DriverEMQX4}, {Driver: DriverRabbitMQ}, {Driver: DriverVerneMQ}, {Driver: DriverDNS},
 		{Driver: DriverStatic, TLS: &UpstreamTLS{Cert: "env:CERT", Key: "env:KEY"}},
+		{Driver: DriverStatic, TLS: &UpstreamTLS{HandOver: true}},
 	} {
 		if got := FeaturesOf(&PutCluster{Spec: spec}); got != FeaturesFourth {
 			t.Errorf("%s: level %d", spec.Driver, got)

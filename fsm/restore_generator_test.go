@@ -191,7 +191,7 @@ func (o operator) makePutCluster() Command {
 			Credential: orZero(o, "env:CHANNEL"), Topic: "to/{key}", QoS: uint8(o.IntN(2)),
 			ExpirySeconds: o.pickRate(), MaxBytes: 1 << 20,
 		},
-		TLS:           orZero(o, &UpstreamTLS{}, &UpstreamTLS{ServerName: "b", CA: "env:CA"}, &UpstreamTLS{Insecure: true}),
+		TLS:           orZero(o, &UpstreamTLS{}, &UpstreamTLS{ServerName: "b", CA: "env:CA", HandOver: true}, &UpstreamTLS{Insecure: true}),
 		ProxyProtocol: orZero(o, ProxyV2), ConnectsPerSecond: o.pickRate(), NodeConnectsPerSecond: o.pickRate(),
 		NotSticky: o.oneIn(4), MaxDevices: o.pickRate(), NewDevicesPerSecond: o.pickRate(),
 		ReturnsPerSecond: o.pickRate(), NoReturns: o.oneIn(2), CarrySessions: !o.oneIn(3), Sharing: orZero(o, SharingCluster, SharingNone),

@@ -93,7 +93,7 @@ func (s *ClusterSpec) features() Features {
 	if s.driverFeatures() == FeaturesFourth {
 		return FeaturesFourth
 	}
-	if s.Ring.Algorithm == RingAlgorithm2 || s.CarrySessions || s.Sharing != "" {
+	if s.Ring.Algorithm == RingAlgorithm2 || s.CarrySessions || s.Sharing != "" || s.TLS != nil && s.TLS.HandOver {
 		return FeaturesFourth
 	}
 	if s.Standby != "" {
@@ -133,6 +133,8 @@ type UpstreamTLS struct {
 	// Cert and Key are references, like CA, to the client certificate that gateways present; both or none.
 	Cert string `cbor:"4,keyasint,omitempty"`
 	Key  string `cbor:"5,keyasint,omitempty"`
+	// HandOver lets a gateway pass these connections to its successor in an upgrade.
+	HandOver bool `cbor:"6,keyasint,omitempty"`
 }
 
 // ChannelSpec says how commands reach the devices of a cluster.

@@ -25,6 +25,8 @@ func (l *ListenerConfig) validateRole() error {
 		}
 	case l.Role != RoleApplication:
 		return fmt.Errorf("role: must be %q or %q", RoleDevice, RoleApplication)
+	case l.TLS != nil && l.TLS.HandOver:
+		return errors.New("tls.hand_over: is only for devices; applications reconnect in an upgrade")
 	case len(l.Clusters) == 0 || len(l.Clusters) > fsm.MaxClusters:
 		return errors.New(`clusters: list the clusters that may receive the applications' credentials, or ["*"]`)
 	case len(l.Users) == 0:

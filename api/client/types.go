@@ -48,6 +48,7 @@ type UpstreamTLS struct {
 	Insecure   bool   `json:"insecure,omitempty" doc:"Take any certificate"`
 	Cert       string `json:"cert,omitempty" since:"3" doc:"Where every gateway finds the PEM client certificate that it presents to the nodes: env:NAME or file:/path. A broker that takes identities from certificates gives every device the rights of this one"`
 	Key        string `json:"key,omitempty" since:"3" doc:"The same for its private key"`
+	HandOver   bool   `json:"hand_over,omitempty" since:"3" doc:"New connections to the nodes survive the upgrade of a gateway. After the handshake they use Turnout's TLS record layer instead of Go's"`
 }
 
 // RingSpec fixes the consistent hash of a cluster's members.

@@ -11,6 +11,7 @@ import (
 // upstreamFlags say how gateways connect to the nodes of a broker cluster.
 type upstreamFlags struct {
 	tls, insecure          bool
+	handOver               bool
 	serverName, ca, header string
 	cert, key              string
 	connects, nodeConnects uint32
@@ -26,6 +27,8 @@ func (k *upstreamFlags) add(c *cobra.Command) {
 		"in PEM: env:NAME or file:/path; '' removes it. Warning: a broker that takes identities from certificates "+
 		"gives every client the gateway's rights")
 	f.StringVar(&k.key, "tls-key", "", "`REFERENCE` to the private key of --tls-cert; both reload when they change")
+	f.BoolVar(&k.handOver, "tls-hand-over", false, "keep new TLS connections to the nodes when a gateway is upgraded; "+
+		"after the handshake they use Turnout's record layer instead of Go's")
 	choiceFlag(c, &k.header, "proxy-protocol", "", "PROXY protocol header that tells a node the address of the device", "v2", "none")
 	f.Uint32Var(&k.connects, "connects-per-second", 0, "maximum `NUMBER` of CONNECTs that all gateways together send to the cluster per second; 0 means no limit")
 	f.Uint32Var(&k.nodeConnects, "node-connects-per-second", 0, "maximum `NUMBER` of CONNECTs to each node per second; 0 means no limit")
@@ -46,6 +49,12 @@ func (k *upstreamFlags) layOver(spec *client.ClusterSpec, changed func(string) b
 	}
 	if (changed("tls-cert") || changed("tls-key")) && spec.TLS == nil {
 		return usageError("--tls-cert and --tls-key need --tls")
+	}
+	if changed("tls-hand-over") {
+		if spec.TLS == nil {
+			return usageError("--tls-hand-over needs --tls; plain connections are always handed over")
+		}
+		spec.TLS.HandOver = k.handOver
 	}
 	if changed("tls-cert") {
 		spec.TLS.Cert = k.cert
@@ -83,6 +92,9 @@ func upstreamFields(s client.ClusterSpec) (fields []field) {
 		fields = append(fields, field{"tls", "yes"}, field{"tls server name", t.ServerName}, field{"tls ca", t.CA}, field{"tls insecure", yes(t.Insecure)})
 		if t.Cert != "" {
 			fields = append(fields, field{"tls cert", t.Cert}, field{"tls key", t.Key})
+		}
+		if t.HandOver {
+			fields = append(fields, field{"tls hand-over", "yes"})
 		}
 	}
 	if s.ProxyProtocol != "" {

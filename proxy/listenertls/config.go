@@ -29,6 +29,8 @@ type Config struct {
 	CipherSuites []string `yaml:"cipher_suites"`
 	// MaxRecordSize limits the TLS records that devices get, in bytes of data; 0: 16384.
 	MaxRecordSize int `yaml:"max_record_size"`
+	// HandOver lets the gateway pass the sessions to its successor in an upgrade; see package tlsrecord.
+	HandOver bool `yaml:"hand_over"`
 }
 
 // Validate checks the values and reads no files. Errors name the field and what it may be.
