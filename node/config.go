@@ -129,6 +129,9 @@ func Load(path string, environ []string) (Config, error) {
 	return c, c.Validate()
 }
 
+// bracketedAddress matches an address such as [::1]:8080, which YAML takes for a broken list.
+var bracketedAddress = regexp.MustCompile(`^\[[^][\s]+\]:[0-9]+$`)
+
 // overlay sets keys from the environment. A list is one YAML value: TURNOUT_PEER__JOIN='[a:7401, b:7401]'.
 func (c *Config) overlay(environ []string) error {
 	environ = slices.Sorted(slices.Values(environ)) // the same environment always gives the same configuration
@@ -137,6 +140,9 @@ func (c *Config) overlay(environ []string) error {
 		key, ok := strings.CutPrefix(name, EnvPrefix)
 		if !ok || slices.Contains(cliVariables, name) {
 			continue
+		}
+		if bracketedAddress.MatchString(value) {
+			value = strconv.Quote(value)
 		}
 		var doc yaml.Node
 		if err := yaml.Unmarshal([]byte(value), &doc); err != nil {
@@ -195,7 +201,7 @@ func (c *Config) Validate() error {
 	s := c.Shutdown
 	wrong(s.Delay < 0 || s.Delay > 5*time.Minute, "shutdown.delay: must be 0s to 5m")
 	wrong(s.CloseRate < 1 || s.CloseRate > 100_000, "shutdown.close_rate: must be 1 to 100000 sessions per second")
-	wrong(s.Timeout < time.Second || s.Timeout > time.Hour, "shutdown.timeout: must be 1s to 1h")
+	wrong(s.Timeout < time.Second || s.Timeout > 24*time.Hour, "shutdown.timeout: must be 1s to 24h")
 	wrong(!validReference(s.ServerReference), "shutdown.server_reference: must be host or host:port, an IPv6 address in brackets, several with one space between them, at most %d bytes", maxReferenceBytes)
 	wrong(s.Delay >= s.Timeout, "shutdown.delay: must be less than shutdown.timeout")
 	_, err := c.Log.level()

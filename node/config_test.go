@@ -154,3 +154,12 @@ func TestAdvertisedAPI(t *testing.T) {
 		}
 	}
 }
+
+func TestLoadTakesIPv6AddressesFromTheEnvironment(t *testing.T) {
+	for _, value := range []string{"[::1]:8080", "'[::1]:8080'"} {
+		c, err := Load("", []string{"TURNOUT_API__ADDRESS=" + value})
+		if err != nil || c.API.Address != "[::1]:8080" {
+			t.Errorf("%s: %q, %v", value, c.API.Address, err)
+		}
+	}
+}
