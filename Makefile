@@ -52,19 +52,16 @@ manual: ## write the man pages and shell completions into build/manual
 # It compiles nothing, so that root needs neither Go nor a cache of its own.
 install: ## install what `make build manual` made below PREFIX; DESTDIR is put before it, for packages
 	@test -x $(BINARY) && test -d build/manual || { echo "nothing to install yet: run make build manual"; exit 1; }
-	install -d $(DESTDIR)$(PREFIX)/bin $(SHARE)/man/man1 $(SHARE)/doc/turnout/examples
+	install -d $(DESTDIR)$(PREFIX)/bin $(SHARE)/man/man1 $(SHARE)/turnout/prometheus $(SHARE)/turnout/grafana
 	install -m 0755 $(BINARY) $(DESTDIR)$(PREFIX)/bin/turnout
 	install -m 0644 build/manual/man1/*.1 $(SHARE)/man/man1
 	install -d $(dir $(COMPLETIONS))
 	install -m 0644 build/manual/completions/turnout.bash $(word 1,$(COMPLETIONS))
 	install -m 0644 build/manual/completions/_turnout $(word 2,$(COMPLETIONS))
 	install -m 0644 build/manual/completions/turnout.fish $(word 3,$(COMPLETIONS))
-	install -m 0644 LICENSE README.md $(SHARE)/doc/turnout
-	for dir in $$(find docs -type d); do \
-	  install -d $(SHARE)/doc/turnout/$$dir && install -m 0644 $$dir/*.* $(SHARE)/doc/turnout/$$dir || exit; \
-	done
-	install -m 0644 deploy/package/turnout.yaml $(SHARE)/doc/turnout/examples/turnout.yaml
-	install -m 0644 deploy/systemd/turnout.yaml $(SHARE)/doc/turnout/examples/cluster.yaml
+	deploy/package/copy-docs.sh $(SHARE)/doc/turnout
+	install -m 0644 deploy/prometheus/alerts.yaml $(SHARE)/turnout/prometheus
+	install -m 0644 deploy/grafana/turnout.json $(SHARE)/turnout/grafana
 	if [ "$$(uname)" = Linux ]; then \
 	  install -d $(dir $(UNIT)) && \
 	  sed 's|/usr/local/bin/|$(PREFIX)/bin/|' deploy/systemd/turnout.service >$(UNIT) && chmod 0644 $(UNIT); \
@@ -72,7 +69,7 @@ install: ## install what `make build manual` made below PREFIX; DESTDIR is put b
 
 uninstall: ## remove what `make install` installed, with the same PREFIX and DESTDIR; configuration and data stay
 	rm -f $(DESTDIR)$(PREFIX)/bin/turnout $(SHARE)/man/man1/turnout.1 $(SHARE)/man/man1/turnout-*.1 $(COMPLETIONS) $(UNIT)
-	rm -rf $(SHARE)/doc/turnout
+	rm -rf $(SHARE)/doc/turnout $(SHARE)/turnout
 
 release: manual ## archives, deb and rpm packages, SBOM and checksums into dist/; TARGETS="linux/amd64" for fewer systems
 	TARGETS='$(TARGETS)' GO='$(GO)' VERSION='$(VERSION)' EPOCH='$(EPOCH)' LDFLAGS='$(LDFLAGS)' deploy/package/release.sh

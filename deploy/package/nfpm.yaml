@@ -7,7 +7,6 @@ version_schema: none
 section: net
 priority: optional
 maintainer: Turnout maintainers <maintainers@turnout-mqtt.example>
-homepage: https://github.com/turnout-mqtt/turnout
 license: Apache-2.0
 description: |-
   MQTT gateway that places devices on broker clusters.

@@ -17,12 +17,11 @@ for target in ${TARGETS:-linux/amd64 linux/arm64 darwin/amd64 darwin/arm64}; do
 	name=turnout-$PACKAGE_VERSION-$os-$ARCH
 	top=build/release/$name
 	export ARCH STAGE=build/release/stage-$os-$ARCH
-	mkdir -p "$top/examples"
+	mkdir -p "$top"
 	CGO_ENABLED=0 GOOS=$os GOARCH=$ARCH "$GO" build -trimpath -ldflags "$LDFLAGS" -o "$top/turnout" ./cmd/turnout
 
-	cp -R LICENSE README.md docs build/manual/man1 build/manual/completions "$top"
-	cp deploy/package/turnout.yaml "$top/examples/turnout.yaml"
-	cp deploy/systemd/turnout.yaml "$top/examples/cluster.yaml"
+	cp -R build/manual/man1 build/manual/completions "$top"
+	deploy/package/copy-docs.sh "$top"
 	tar --directory build/release --sort=name --mtime="@$EPOCH" --owner=0 --group=0 --numeric-owner --create "$name" | gzip -9n >"dist/$name.tar.gz"
 
 	if [ "$os" = linux ]; then

@@ -1,11 +1,11 @@
-# Alert rules for Prometheus. Use one scrape job per cluster of gateways, named "turnout": the rules aggregate by the label job, and values of
-# one gateway keep the label instance. docs/reference/alerts.md says what each alert means and what to do. Severity: critical is worth waking somebody,
-# warning can wait for the next working day.
+# Alert rules for Prometheus. Use one scrape job per cluster of gateways, named "turnout" or "turnout/NAME": the rules
+# aggregate by the label job, and values of one gateway keep the label instance. docs/reference/alerts.md says what each
+# alert means and what to do. Severity: critical is worth waking somebody, warning can wait for the next working day.
 groups:
   - name: turnout-gateways
     rules:
       - alert: TurnoutGatewayDown
-        expr: up{job="turnout"} == 0
+        expr: up{job=~"turnout(/.+)?"} == 0
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -13,7 +13,7 @@ groups:
           description: "Its /metrics has been unreachable for 2 minutes. Devices use the other gateways; with two of three gateways down there is no quorum."
           runbook: docs/reference/alerts.md#turnoutgatewaydown
       - alert: TurnoutGatewayRestarts
-        expr: changes(process_start_time_seconds{job="turnout"}[1h]) > 3
+        expr: changes(process_start_time_seconds{job=~"turnout(/.+)?"}[1h]) > 3
         labels: {severity: warning}
         annotations:
           summary: "Gateway {{ $labels.instance }} restarts again and again"
@@ -59,7 +59,7 @@ groups:
           description: "{{ $value }} in 10 minutes. A stranger connects, or a gateway has a certificate or data of another cluster."
           runbook: docs/reference/alerts.md#turnouthandshakesrefused
       - alert: TurnoutFileDescriptors
-        expr: process_open_fds{job="turnout"} / process_max_fds{job="turnout"} > 0.85
+        expr: process_open_fds{job=~"turnout(/.+)?"} / process_max_fds{job=~"turnout(/.+)?"} > 0.85
         for: 5m
         labels: {severity: warning}
         annotations:

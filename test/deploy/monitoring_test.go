@@ -40,7 +40,7 @@ func TestPrometheus(t *testing.T) {
 		t.Fatalf("%d jobs, want one for the one cluster of gateways", len(p.ScrapeConfigs))
 	}
 	job := p.ScrapeConfigs[0]
-	if rules := read(t, "deploy", "prometheus", "alerts.yaml"); !strings.Contains(rules, `job="`+job.JobName+`"`) {
+	if rules := read(t, "deploy", "prometheus", "alerts.yaml"); !strings.Contains(rules, `job=~"`+job.JobName+`(`) {
 		t.Errorf("no rule asks for job=%q", job.JobName)
 	}
 	var want []string
