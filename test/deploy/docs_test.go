@@ -17,7 +17,7 @@ var (
 	heading = regexp.MustCompile(`(?m)^#{1,6} (.+)$`)
 )
 
-// TestAlertsAreDocumented checks that the table of docs/reference/alerts.md has one row for each alert rule, and no other.
+// TestAlertsAreDocumented checks that docs/reference/alerts.md has one section for each alert rule, and no other.
 func TestAlertsAreDocumented(t *testing.T) {
 	var rules struct {
 		Groups []struct {
@@ -29,22 +29,20 @@ func TestAlertsAreDocumented(t *testing.T) {
 	if err := yaml.Unmarshal([]byte(read(t, "deploy", "prometheus", "alerts.yaml")), &rules); err != nil {
 		t.Fatal(err)
 	}
-	rows := map[string]int{}
-	for _, m := range regexp.MustCompile(`(?m)^\| \[(Turnout\w+)\]\(#(\w+)\) \| [^|]+ \| [^|]+ \|$`).FindAllStringSubmatch(read(t, "docs", "reference", "alerts.md"), -1) {
-		rows[m[1]]++
-		if m[2] != strings.ToLower(m[1]) {
-			t.Errorf("%s leads to %s", m[1], m[2])
-		}
+	sections := map[string]int{}
+	section := regexp.MustCompile(`(?m)^### (Turnout\w+)\n\n[^#\n]`)
+	for _, m := range section.FindAllStringSubmatch(read(t, "docs", "reference", "alerts.md"), -1) {
+		sections[m[1]]++
 	}
 	for _, g := range rules.Groups {
 		for _, r := range g.Rules {
-			if rows[r.Alert] != 1 {
-				t.Errorf("%s has %d rows", r.Alert, rows[r.Alert])
+			if sections[r.Alert] != 1 {
+				t.Errorf("%s has %d sections with text", r.Alert, sections[r.Alert])
 			}
-			delete(rows, r.Alert)
+			delete(sections, r.Alert)
 		}
 	}
-	for name := range rows {
+	for name := range sections {
 		t.Errorf("%s is no alert", name)
 	}
 }
@@ -86,6 +84,9 @@ func TestDocsLinksLead(t *testing.T) {
 	}
 }
 
+// notSources are the directories that tools write.
+var notSources = []string{".git", "bin", "build", "dist", "node_modules"}
+
 // markdown lists all pages, relative to the root of the repository.
 func markdown(t *testing.T) []string {
 	t.Helper()
@@ -94,7 +95,7 @@ func markdown(t *testing.T) []string {
 		switch {
 		case err != nil:
 			return err
-		case d.IsDir() && slices.Contains([]string{".git", "bin", "build", "dist", "node_modules"}, d.Name()):
+		case d.IsDir() && slices.Contains(notSources, d.Name()):
 			return filepath.SkipDir
 		case !d.IsDir() && strings.HasSuffix(path, ".md"):
 			page, err := filepath.Rel(file("."), path)

@@ -8,54 +8,65 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
 // shell finds the blocks of a page that are marked as commands to run.
 var shell = regexp.MustCompile("(?ms)^```sh\n(.*?)^```$")
 
-// continued are the pages whose commands continue docs/getting-started/first-cluster.md after its step 5, in an order in which they do not disturb each other.
-var continued = []string{"reference/api.md", "tasks/commands.md", "tasks/clusters.md", "tasks/devices.md", "tasks/device-lists.md", "reference/health.md", "tasks/backup.md", "tasks/security.md", "tasks/gateways.md", "tasks/sessions.md", "reference/refusals.md", "tasks/changes.md", "tasks/events.md", "tasks/moves.md", "tasks/rules.md", "tasks/fleet-file.md", "reference/metrics.md"}
+// Comments tell the reader, and the test, that a command fails or does not end.
+var (
+	failing = regexp.MustCompile(`(?m)^(.*?) +# fails: (.+)$`)
+	endless = regexp.MustCompile(`(?m)^(.*?) +# until Ctrl-C$`)
+)
+
+const firstCluster = "docs/getting-started/first-cluster.md"
+
+// tutorials start their own gateways.
+var tutorials = []string{firstCluster, "docs/getting-started/secure-cluster.md"}
 
 // elsewhere are the pages whose commands need more than a shell and brokers. Other tests of this package start what they describe.
-var elsewhere = []string{"getting-started/docker.md", "getting-started/install.md", "getting-started/kubernetes.md"}
+var elsewhere = []string{
+	"docs/getting-started/docker.md", "docs/getting-started/install.md", "docs/getting-started/kubernetes.md",
+}
 
-// TestManual runs the commands of the manual as a reader does: one after the other in one shell. Each must succeed.
+// TestManual runs the commands of each page in one shell. Each page gets a fresh first cluster, so it cannot depend
+// on the commands of another page.
 func TestManual(t *testing.T) {
 	binary(t)
-	first := read(t, "docs", "getting-started", "first-cluster.md")
-	setup, _, found := strings.Cut(first, "\n## 6.")
+	setup, _, found := strings.Cut(read(t, firstCluster), "\n## 6.")
 	if !found {
-		t.Fatal("docs/getting-started/first-cluster.md has no step 6")
+		t.Fatalf("%s has no step 6", firstCluster)
 	}
-	t.Run("first-cluster", func(t *testing.T) { runManual(t, commands(first)) })
-	t.Run("secure-cluster", func(t *testing.T) { runManual(t, commands(read(t, "docs", "getting-started", "secure-cluster.md"))) })
-	t.Run("reference", func(t *testing.T) {
-		script := commands(setup)
-		for _, page := range continued {
-			script += "echo '== " + page + "'\n" + commands(read(t, "docs", page))
+	var running sync.WaitGroup
+	defer running.Wait()
+	slots := make(chan struct{}, 4) // not t.Parallel: the scripts mostly wait, so the number of CPUs is too low a limit
+	for _, page := range manualPages(t) {
+		script := commands(read(t, page))
+		if script == "" || slices.Contains(elsewhere, page) {
+			continue
 		}
-		runManual(t, script)
-	})
-
-	pages, err := filepath.Glob(file("docs", "*", "*.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, path := range pages {
-		name := filepath.Base(filepath.Dir(path)) + "/" + filepath.Base(path)
-		if commands(read(t, "docs", name)) != "" && !slices.Contains(slices.Concat(continued, elsewhere, []string{"getting-started/first-cluster.md", "getting-started/secure-cluster.md"}), name) {
-			t.Errorf("nobody runs the commands of docs/%s", name)
+		if !slices.Contains(tutorials, page) {
+			script = commands(setup) + script
 		}
+		slots <- struct{}{}
+		running.Go(func() {
+			defer func() { <-slots }()
+			t.Run(strings.TrimSuffix(filepath.Base(page), ".md"), func(t *testing.T) { runManual(t, script) })
+		})
 	}
 }
 
+// commands returns the sh blocks of a page as a script for bash -e.
 func commands(page string) string {
 	var out strings.Builder
 	for _, m := range shell.FindAllStringSubmatch(page, -1) {
 		out.WriteString(m[1])
 	}
-	return out.String()
+	script := failing.ReplaceAllString(out.String(),
+		`if $1 >error.txt 2>&1; then echo 'want the error: $2'; false; fi; cat error.txt; grep -qF '$2' error.txt`)
+	return endless.ReplaceAllString(script, `timeout 2 $1 || test $$? = 124`)
 }
 
 // runManual runs a script from the root of the repository. The script has a network and processes of its own, so the ports of the manual are free and
