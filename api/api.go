@@ -59,6 +59,8 @@ type Options struct {
 	Adopter Adopter
 	// Inviter may be nil: then there are no invites.
 	Inviter Inviter
+	// Upgrader may be nil: then no gateway can be upgraded.
+	Upgrader Upgrader
 	// Rules may be nil: then no rule is found to be hidden, and a dry run counts no devices.
 	Rules Rules
 	// Moves may be nil: then there are none, and none can be started.
@@ -99,6 +101,7 @@ type API struct {
 	series        Series         // may be nil
 	applications  Applications   // may be nil
 	inviter       Inviter        // may be nil
+	upgrader      Upgrader       // may be nil
 	certificates  Certificates   // may be nil
 	checker       ClusterChecker // may be nil
 	adopter       Adopter        // may be nil
@@ -170,7 +173,7 @@ func New(o Options) (*API, error) {
 	}
 	a := &API{
 		config: o.Config, tables: o.Tables, proposer: o.Proposer, gateways: o.Gateways, router: o.Router, commander: o.Commander, sessions: o.Sessions, drainer: o.Drainer, remover: o.Remover,
-		fleetHealth: o.FleetHealth, ruleEffects: o.RuleEffects, inviter: o.Inviter,
+		fleetHealth: o.FleetHealth, ruleEffects: o.RuleEffects, inviter: o.Inviter, upgrader: o.Upgrader,
 		freshness: o.Freshness, snapshots: o.Snapshots, nodeFailures: o.NodeFailures, alarms: o.Alarms, connections: o.Connections, events: o.Events, stored: o.StoredSessions,
 		adopter:      o.Adopter,
 		applications: o.Applications,
@@ -234,6 +237,7 @@ func (a *API) routes() error {
 	a.registerSettings()
 	a.registerChanges()
 	a.registerGateways()
+	a.registerUpgrades()
 	a.registerSnapshot()
 	var err error
 	if a.document, err = a.openAPI(); err != nil {

@@ -13,7 +13,7 @@ import (
 
 func (a *app) gatewayCommand() *cobra.Command {
 	return group("gateway", "The gateways of this cluster", a.gatewayList(), a.gatewayCertificates(),
-		a.gatewayInvite(), a.gatewayDrain(), a.gatewayRemove(), a.gatewayInitTLS(), a.gatewayRecover())
+		a.gatewayInvite(), a.gatewayUpgrade(), a.gatewayDrain(), a.gatewayRemove(), a.gatewayInitTLS(), a.gatewayRecover())
 }
 
 func (a *app) gatewayList() *cobra.Command {
