@@ -126,8 +126,8 @@ func (p *pendingConn) connected() {
 		p.attemptFailed(attemptTLS, &cause.CAError{Err: err})
 		return
 	}
-	conn := u.conn
-	conn.StartTLS(config, false, p.deadline, func(_ *tls.ConnectionState, err error) { // the timer ends it earlier if another node may help
+	conn, movable := u.conn, p.decision.Cluster.Spec.TLS.HandOver
+	conn.StartMovableTLS(config, false, movable, p.deadline, func(_ *tls.ConnectionState, err error) { // the timer ends it earlier if another node may help
 		switch {
 		case p.attempt.conn != conn:
 		case errors.Is(err, event.ErrHandshakeTimeout):

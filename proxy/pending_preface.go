@@ -56,7 +56,7 @@ func (p *pendingConn) startTLS() {
 	}
 	p.stage = stageTLS
 	p.dev.SetHandler(p)
-	p.dev.StartTLS(p.listener.tls.TLSConfig(), true, p.deadline, p.tlsDone)
+	p.dev.StartMovableTLS(p.listener.tls.TLSConfig(), true, p.listener.cfg.TLS.HandOver, p.deadline, p.tlsDone)
 }
 
 func (p *pendingConn) tlsDone(state *tls.ConnectionState, err error) {

@@ -25,6 +25,7 @@ type extra struct {
 	out       []byte     // held, in order, for the socket
 	unread    []byte     // see Unread
 	top       Stream     // nil: the socket
+	tls       *tlsStream // top or a layer below it; nil without TLS
 	handshake *handshake // under way, or nil
 	port      *port      // of the portable poller, or nil
 	err       error      // of a failed dial or of the first failed write

@@ -3,8 +3,8 @@
 //
 // It owns the loops, the sockets as long as somebody holds their [Conn], what a slow peer has not taken yet, and the bound on
 // TLS handshakes. It refuses to know what is carried, closes nothing by itself but in [Group.Close], has no deadlines but
-// that of a handshake ([Timer] and [Conn.Close] make any other), and never swallows the panic of a handler. It imports
-// nothing of Turnout.
+// that of a handshake ([Timer] and [Conn.Close] make any other), and never swallows the panic of a handler. Of Turnout
+// it imports only packages listen and tlsrecord.
 //
 // Data flows like this. [Group.Listen] and [Loop.Dial] make connections; each lives on one [Loop] and everything about it
 // happens there, so none of it has locks. The kernel tells a loop once what has become ready (epoll, edge-triggered) and
@@ -21,6 +21,7 @@
 //	write.go      Conn: writing, holding, ending
 //	listener.go   accepting, and which loop gets the connection; dial.go dials
 //	handshake.go  TLS handshakes: the goroutine, the way back to the loop; slots.go bounds them, tls.go is the layer after one
+//	tls_freeze.go TLS that can move to another process
 //	poller.go     waiting; epoll_linux.go and sys_linux.go with the kernel's help, portable.go with goroutines
 //
 // Only three things cross goroutines: [Loop.Post], a handshake's goroutine, which has the socket to itself until it gives it

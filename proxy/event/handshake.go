@@ -8,6 +8,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/turnout-mqtt/turnout/proxy/tlsrecord"
 )
 
 // handshake is a TLS handshake from StartTLS until done. It begins on the loop, which waits for the first byte (server) or
@@ -17,6 +19,8 @@ type handshake struct {
 	socket   socket
 	config   *tls.Config
 	server   bool
+	ciphers  *tlsrecord.Cache     // nil: the connection stays with crypto/tls
+	agreed   *tls.ConnectionState // after success
 	done     func(*tls.ConnectionState, error)
 	deadline Timer
 	asked    bool // for a slot
@@ -167,9 +171,15 @@ func (s *slots) serve(h *handshake) {
 	}
 }
 
-// run works on a handshake.
-func (h *handshake) run() {
-	shim := &tlsSocket{handshake: h}
+// negotiate runs the handshake and returns the layer that follows it.
+func (h *handshake) negotiate(shim *tlsSocket) (*tlsStream, error) {
+	if h.ciphers != nil {
+		r, err := tlsrecord.Handshake(shim, h.config, h.server, h.ciphers)
+		if h.agreed = &r.Agreed; r.Conn == nil {
+			return &tlsStream{tls: r.Fallback, obstacle: r.Obstacle, conn: h.conn}, err
+		}
+		return &tlsStream{tls: r.Conn, conn: h.conn}, nil
+	}
 	var t *tls.Conn
 	if h.server {
 		t = tls.Server(shim, h.config)
@@ -177,6 +187,14 @@ func (h *handshake) run() {
 		t = tls.Client(shim, h.config)
 	}
 	err := t.Handshake()
+	h.agreed = new(t.ConnectionState())
+	return &tlsStream{tls: t, obstacle: tlsrecord.ObstacleOff, conn: h.conn}, err
+}
+
+// run works on a handshake.
+func (h *handshake) run() {
+	shim := &tlsSocket{handshake: h}
+	t, err := h.negotiate(shim)
 	l := h.conn.loop
 	h.slots.give(h)
 	h.mu.Lock()
@@ -201,7 +219,7 @@ func (h *handshake) run() {
 }
 
 // end gives the connection back to its owner, on the loop.
-func (h *handshake) end(t *tls.Conn, err error) {
+func (h *handshake) end(t *tlsStream, err error) {
 	c := h.conn
 	c.loop.Disarm(&h.deadline)
 	h.mu.Lock()
@@ -225,9 +243,8 @@ func (h *handshake) end(t *tls.Conn, err error) {
 	}
 	c.flags |= fCanWrite
 	c.x.unread = rest
-	c.x.top = &tlsStream{tls: t, conn: c}
-	state := t.ConnectionState()
-	h.done(&state, nil)
+	c.x.top, c.x.tls = t, t
+	h.done(h.agreed, nil)
 	c.queue()
 }
 

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/turnout-mqtt/turnout/proxy/tlsrecord"
 )
 
 // Loop is one event loop: a goroutine that everything on it may take for granted to be alone with.
@@ -28,6 +30,7 @@ type Loop struct {
 	// records are TLS records that wait for others, and gathering is the connection that writes them; see records.go.
 	records   []byte
 	gathering *Conn
+	ciphers   *tlsrecord.Cache // nil until a connection needs it
 
 	accepted     *Conn // while its accept runs; acceptedFrom is its peer
 	acceptedFrom netip.AddrPort

@@ -1,14 +1,15 @@
 package event
 
 import (
-	"crypto/tls"
 	"errors"
 	"io"
 	"net"
 	"time"
+
+	"github.com/turnout-mqtt/turnout/proxy/tlsrecord"
 )
 
-// tlsSocket is what crypto/tls sees of a connection: during the handshake it waits, afterwards it never does.
+// tlsSocket is what TLS sees of a connection: during the handshake it waits, afterwards it never does.
 type tlsSocket struct {
 	handshake *handshake
 	conn      *Conn
@@ -43,15 +44,22 @@ func (s *tlsSocket) SetDeadline(time.Time) error      { return nil }
 func (s *tlsSocket) SetReadDeadline(time.Time) error  { return nil }
 func (s *tlsSocket) SetWriteDeadline(time.Time) error { return nil }
 
-// tlsStream is a TLS connection as a layer. crypto/tls passes ErrAgain on without holding it against the connection, and
+// recordLayer is a *tls.Conn or a *tlsrecord.Conn.
+type recordLayer interface {
+	io.ReadWriter
+	CloseWrite() error
+}
+
+// tlsStream is a TLS connection as a layer. The record layer passes ErrAgain on without holding it against the connection, and
 // keeps what it has read of a record.
 type tlsStream struct {
-	tls     *tls.Conn
-	conn    *Conn
-	answers int    // bytes held that reading has written
-	round   uint32 // of the loop, in which reads were made
-	reads   uint32
-	limit   int // of the data in a record; 0: none but the protocol's
+	tls      recordLayer
+	obstacle tlsrecord.Obstacle // why tls is a *tls.Conn
+	conn     *Conn
+	answers  int    // bytes held that reading has written
+	round    uint32 // of the loop, in which reads were made
+	reads    uint32
+	limit    int // of the data in a record; 0: none but the protocol's
 }
 
 // mostRecords is how many reads a connection has in one round. Each gives no more than a record, which may be of one byte: a handler that counts
@@ -84,7 +92,7 @@ func (s *tlsStream) Read(p []byte) (int, error) {
 		return n, nil // an error comes again
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return 0, io.EOF // without close_notify, in the middle of a record
-	case err == nil:
+	case err == nil, err == tlsrecord.ErrFrozen && s.conn.movableTLS().Frozen():
 		return 0, ErrAgain
 	}
 	return 0, err

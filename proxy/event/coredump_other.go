@@ -1,0 +1,6 @@
+//go:build !linux
+
+package event
+
+// disableCoreDumps does nothing: only Linux hands sessions over.
+func disableCoreDumps() error { return nil }
