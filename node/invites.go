@@ -28,7 +28,7 @@ type invites struct {
 	authority *invite.Authority // nil unless this gateway has its key
 	name      string
 	tables    *fsm.Tables
-	peer      *peer.Peer // set before the peer opens
+	peer      *peer.Resumable // set before the peer opens
 	log       *slog.Logger
 }
 

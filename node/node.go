@@ -50,7 +50,7 @@ type Node struct {
 	config    Config
 	log       *slog.Logger
 	tables    *fsm.Tables
-	peer      *peer.Peer
+	peer      *peer.Resumable
 	manager   *upstream.Manager
 	commander *upstream.Commander
 	commands  *command.Service
@@ -86,6 +86,7 @@ type Node struct {
 	serving  atomic.Bool   // the listeners for devices are open
 	draining atomic.Bool   // devices had better go elsewhere: Drain was called, or Close has begun
 	stopping atomic.Bool   // Close has let go of the devices
+	replaced atomic.Bool   // a successor has taken over for good
 	drained  chan struct{} // closed by Drain
 	ask      sync.Once     // of closing it
 }
@@ -125,7 +126,7 @@ func New(c Config, o Options) (*Node, error) {
 	}
 	n.invites = newInvites(&c, n.tables, part("invites"))
 	calls[callInvite] = n.invites.answerCall
-	n.peer, err = peer.New(peer.Options{
+	n.peer, err = peer.NewResumable(peer.Options{
 		Config: c.Peer, DataDir: c.DataDir, Name: c.Name, Zone: c.Zone, Release: o.Release, APIAddress: c.advertisedAPI(),
 		Tables: n.tables, Seed: fsm.Settings{Identity: c.Bootstrap.Identity, Unknown: *c.Bootstrap.policy()},
 		Streams: map[string]peer.StreamHandler{directory.StreamName: n.directory.ServeStream},

@@ -148,7 +148,7 @@ type backups struct {
 	failures prometheus.Counter
 }
 
-func newBackups(c BackupConfig, p *peer.Peer, log *slog.Logger, r prometheus.Registerer) (*backups, error) {
+func newBackups(c BackupConfig, p *peer.Resumable, log *slog.Logger, r prometheus.Registerer) (*backups, error) {
 	b := &backups{
 		config: c, cluster: p.ClusterID, alarm: p.SetBackupAlarm, log: log, now: time.Now, wait: waitFor, remove: os.Remove,
 		save: func(ctx context.Context, w io.Writer) error { return snapshots{p}.Save(ctx, w) },

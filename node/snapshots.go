@@ -13,7 +13,7 @@ import (
 )
 
 // snapshots lets the API make backups and take them back.
-type snapshots struct{ peer *peer.Peer }
+type snapshots struct{ peer *peer.Resumable }
 
 // Save implements api.Snapshots.
 func (s snapshots) Save(ctx context.Context, w io.Writer) error {

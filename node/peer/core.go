@@ -40,6 +40,8 @@ type core struct {
 	complete    atomic.Bool               // the tables have caught up with a leader since the start
 	established atomic.Uint64             // the term in which this leader has applied everything that was acknowledged before; 0 for none
 	draining    atomic.Bool               // SetDraining was called
+	inherited   atomic.Pointer[Standing]  // nil after an ordinary start
+	onTrial     atomic.Bool               // the process that this one inherited from may come back
 	alarms      alarms
 	proposals   proposals
 

@@ -34,7 +34,7 @@ func (l *levels) keepRaised(ctx context.Context) {
 	defer l.noteHeldBack("")
 	for ctx.Err() == nil {
 		raised := false
-		if next := l.inForce() + 1; next <= l.tables.Knows() {
+		if next := l.inForce() + 1; next <= l.announcedLevel() {
 			var err error
 			if raised, err = l.raise(ctx, next); err != nil && ctx.Err() == nil {
 				l.logger.Warn("feature level not raised", "level", next, "error", err)

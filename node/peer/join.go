@@ -43,7 +43,7 @@ func (m *membership) joinCluster(members []gossip.Member) {
 		if m.raft.Load() != nil || m.ctx.Err() != nil {
 			return
 		}
-		req := joinRequest{ID: m.id, Address: m.address, Cluster: m.clusterID(), Features: m.tables.Knows()}
+		req := joinRequest{ID: m.id, Address: m.address, Cluster: m.clusterID(), Features: m.announcedLevel()}
 		ctx, cancel := context.WithTimeout(m.ctx, joinWait)
 		var reply joinReply
 		err := m.link.Call(ctx, link.Target{ID: g.ID, Address: g.Address}, pathJoin, req, &reply)

@@ -44,6 +44,10 @@ type Peer struct {
 	security securityWatch
 	backups  *backup.Backups
 
+	frozen   *Status // set only in the stand-in for a suspended Peer
+	frozenAt time.Time
+	lastKeys [][]byte // of gossip before a suspension
+
 	spaced sync.WaitGroup      // of raftstore.Store.WatchSpace, which writes and may hang
 	via    func(string) string // tests only: link.Dialer.Via
 }
@@ -89,6 +93,11 @@ func New(o Options) (*Peer, error) {
 	if err != nil {
 		return nil, err
 	}
+	return allocate(o, metrics), nil
+}
+
+// allocate returns a Peer for options that New has checked.
+func allocate(o Options, metrics *Metrics) *Peer {
 	p := &Peer{
 		core: core{
 			opts: o, config: o.Config, timing: o.Timing.withDefaults(), tables: o.Tables, metrics: metrics, logger: o.Logger,
@@ -98,7 +107,7 @@ func New(o Options) (*Peer, error) {
 	p.assemble()
 	p.alarms.logger = o.Logger
 	p.ctx, p.cancel = context.WithCancel(context.Background())
-	return p, nil
+	return p
 }
 
 // assemble connects the parts with the core and with each other.
@@ -135,7 +144,7 @@ func (p *Peer) Open(ctx context.Context) error {
 	p.opened = true
 	p.life.Unlock()
 	if err := p.open(ctx); err != nil {
-		return errors.Join(err, p.Close())
+		return errors.Join(err, p.shutDown(p.inherited.Load() == nil))
 	}
 	return nil
 }
@@ -161,8 +170,10 @@ func (p *Peer) open(ctx context.Context) error {
 	if cluster != "" {
 		p.cluster.Store(&cluster)
 	}
-	if p.files.certificates, err = credentials.Open(p.config.TLS, p.opts.Name, p.opts.Now); err != nil {
-		return err
+	if p.files.certificates == nil {
+		if p.files.certificates, err = credentials.Open(p.config.TLS, p.opts.Name, p.opts.Now); err != nil {
+			return err
+		}
 	}
 	p.clocks.certificates = p.files.certificates
 	if err := p.node.openStore(); err != nil {
@@ -224,7 +235,10 @@ func (p *Peer) open(ctx context.Context) error {
 // A write that hangs in the kernel cannot be ended. Close does not wait for it: it returns errStuck, and leaves behind the goroutine that writes,
 // what waits for it, and the file of the log open. Whoever ends the process then must have closed the listeners for devices before, because a
 // process with such a write may live on, with every listener that it has.
-func (p *Peer) Close() error {
+func (p *Peer) Close() error { return p.shutDown(true) }
+
+// shutDown is Close. Without a goodbye, gossip goes on showing this gateway for some seconds.
+func (p *Peer) shutDown(goodbye bool) error {
 	p.life.Lock()
 	if p.closed {
 		p.life.Unlock()
@@ -245,8 +259,10 @@ func (p *Peer) Close() error {
 	if !p.within(p.running.Wait) || !p.within(p.spaced.Wait) {
 		errs = append(errs, fmt.Errorf("stop tasks: %w", errStuck))
 	}
-	if p.gossip != nil {
+	if p.gossip != nil && goodbye {
 		errs = append(errs, p.gossip.Close(p.timing.Leave))
+	} else if p.gossip != nil {
+		errs = append(errs, p.gossip.Stop())
 	}
 	if p.link != nil {
 		p.link.Close()
@@ -297,7 +313,9 @@ func randomSecret() []byte {
 // openGossip starts to gossip.
 func (p *Peer) openGossip() error {
 	keys, first, err := credentials.OpenGossipKeys(p.config.GossipKeysFile)
-	if err != nil {
+	if err != nil && p.lastKeys != nil {
+		first = p.lastKeys
+	} else if err != nil {
 		return err
 	}
 	allowed, err := p.config.allowed()
@@ -306,7 +324,7 @@ func (p *Peer) openGossip() error {
 	}
 	p.gossip, err = gossip.Open(gossip.Config{
 		Life: p.ctx, Address: p.config.GossipAddress, Advertise: p.config.GossipAdvertise, Allow: allowed, Keys: first, Probe: p.timing.Probe,
-		Self: p.info(), Cluster: p.ClusterID, Logger: p.logger,
+		Self: p.info(), LastPort: p.inheritance().GossipPort, Cluster: p.ClusterID, Logger: p.logger,
 	})
 	if err != nil {
 		return err

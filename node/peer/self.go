@@ -52,7 +52,7 @@ func (p *Peer) CaughtUp() bool { return p.complete.Load() }
 // MayPlace reports whether a device without a record counts as new and gets a node from the ring. This is so if the tables are complete. It is also so if they
 // come from the disk and no leader has been known for [Timing.Alone], because devices could not connect while the gateway waited for one.
 func (p *Peer) MayPlace() bool {
-	return p.complete.Load() || p.resumed.Load() && p.leaders.absent() >= p.timing.Alone
+	return p.complete.Load() || p.inheritance().MayPlace || p.resumed.Load() && p.leaders.absent() >= p.timing.Alone
 }
 
 // Ready reports whether this gateway is a member with a row in the roster whose tables have caught up since the start. It stays ready without a leader

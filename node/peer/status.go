@@ -146,7 +146,7 @@ func lastContact(c *consensus) time.Duration {
 func (p *Peer) statusReply() statusReply {
 	r := statusReply{
 		ID: p.id, Name: p.opts.Name, ClusterID: p.ClusterID(), Expect: p.config.Expect, Now: p.opts.Now().UnixNano(),
-		GossipAddress: p.GossipAddr(), Features: p.tables.Knows(), Level: p.levels.inForce(), HeldBack: p.levels.whoHoldsBack(), Draining: p.draining.Load(),
+		GossipAddress: p.GossipAddr(), Features: p.announcedLevel(), Level: p.levels.inForce(), HeldBack: p.levels.whoHoldsBack(), Draining: p.draining.Load(),
 	}
 	if c := p.raft.Load(); c != nil {
 		// A leader may lack writes that its predecessor acknowledged, until its tables have reached the beginning of its term. A follower always may.

@@ -33,6 +33,7 @@ func (n *raftNode) loadTables() (*tablesFSM, error) {
 	if err != nil { // the tables get the rest once there is a leader
 		n.logger.Warn("it is not known how much of the log is committed", "error", err)
 	}
+	to = max(to, n.inheritance().Index) // the note is old if the disk was full
 	for i := max(from, n.tables.Index()) + 1; i <= to; i++ {
 		var l raft.Log
 		if err := n.store.Log.GetLog(i, &l); err != nil {

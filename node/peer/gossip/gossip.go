@@ -37,6 +37,7 @@ const label = "turnout"
 type Config struct {
 	Life      context.Context // ends dials
 	Address   string          // where to listen, "host:port" over UDP and TCP
+	LastPort  int             // replaces port 0 in Address
 	Advertise string          // how others reach it if not at Address, "host:port"
 	Allow     []net.IPNet     // accept only traffic from these networks; empty for any
 	Keys      [][]byte        // the first one encrypts; none for gossip without encryption
@@ -96,7 +97,7 @@ func Open(c Config) (*Gossip, error) {
 		host = bind.IP.String()
 	}
 	lines := log.New(mismatchFilter{liblog.NewWriter(g.logger), g.noteMismatch}, "", 0)
-	g.transport, err = listen(c.Life, &memberlist.NetTransportConfig{BindAddrs: []string{host}, BindPort: bind.Port, Logger: lines}, c.Allow)
+	g.transport, err = listen(c.Life, &memberlist.NetTransportConfig{BindAddrs: []string{host}, BindPort: cmp.Or(bind.Port, c.LastPort), Logger: lines}, c.Allow)
 	if err != nil {
 		return nil, err
 	}
@@ -157,6 +158,9 @@ func (g *Gossip) configure(c Config, host string, lines *log.Logger) (*memberlis
 
 // Address returns where others reach the gossip of this gateway.
 func (g *Gossip) Address() string { return g.address }
+
+// Port returns the port that gossip has bound.
+func (g *Gossip) Port() int { return g.transport.GetAutoBindPort() }
 
 // Changed returns a channel that has an element after something changed: a gateway came, left or said something new.
 func (g *Gossip) Changed() <-chan struct{} { return g.changed }
@@ -245,6 +249,13 @@ func (g *Gossip) Close(d time.Duration) error {
 	if err := g.list.Leave(d); err != nil {
 		g.logger.Info("others not told of leaving", "error", err)
 	}
+	return g.Stop()
+}
+
+// Stop is Close without telling the others, for a gateway that is back in a moment.
+func (g *Gossip) Stop() error {
+	g.stop()
+	g.repeater.Wait()
 	if err := g.list.Shutdown(); err != nil {
 		return fmt.Errorf("stop gossip: %w", err)
 	}

@@ -82,3 +82,11 @@ func (g *Gossip) KeyMismatch(d time.Duration) bool {
 	defer g.mu.Unlock()
 	return !g.mismatch.IsZero() && time.Since(g.mismatch) <= d
 }
+
+// Keys returns the keys in use, in the order of Config.Keys.
+func (g *Gossip) Keys() [][]byte {
+	if g.ring == nil {
+		return nil
+	}
+	return g.ring.GetKeys()
+}

@@ -157,6 +157,9 @@ func (p *port) acceptLoop() {
 			time.Sleep(50 * time.Millisecond) // usually out of file descriptors
 			continue
 		}
+		if tcp, ok := conn.(*net.TCPConn); ok {
+			_ = tcp.SetKeepAliveConfig(keepAlive) // an inherited listener has the defaults
+		}
 		c := &peerConn{Conn: conn, source: wire.SourceOf(conn.RemoteAddr()), port: p}
 		if !p.track(c) {
 			conn.Close()
