@@ -59,7 +59,7 @@ func TestProxiesGetTheSame(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	turnout, err := render(turnoutTemplate, turnoutValues{"gw-1", "/d/data", 20003, 20004, 20005, 20006, 20007, cert, `"127.0.0.1:20007"`, 1})
+	turnout, err := render(turnoutTemplate, turnoutValues{"gw-1", "/d/data", 20003, 20004, 20005, 20006, 20007, cert, `"127.0.0.1:20007"`, 1, 20008})
 	if err != nil {
 		t.Fatal(err)
 	}

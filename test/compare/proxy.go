@@ -24,6 +24,7 @@ type proxy struct {
 	process *harness.Process
 	plain   string // host:port for MQTT
 	tls     string // host:port for MQTT over TLS
+	movable string // the same with tls.hand_over; only Turnout has it
 	log     *tail
 	remove  string // directory to remove at the end
 }
@@ -108,6 +109,7 @@ type turnoutValues struct {
 	Certificate                   harness.Certificate
 	Join                          string
 	Expect                        int
+	Movable                       int // port
 }
 
 func (w *world) startTurnout(ctx context.Context) (*proxy, error) {
@@ -129,7 +131,7 @@ func (w *world) startTurnouts(ctx context.Context, n int) (all []*proxy, err err
 			all = nil
 		}
 	}()
-	const each = 5
+	const each = 6
 	ports, err := harness.FreePorts(each * n)
 	if err != nil {
 		return nil, err
@@ -144,9 +146,9 @@ func (w *world) startTurnouts(ctx context.Context, n int) (all []*proxy, err err
 		if err != nil {
 			return all, err
 		}
-		p := &proxy{name: "Turnout", plain: loopback(q[0]), tls: loopback(q[1]), log: &tail{}, remove: data}
+		p := &proxy{name: "Turnout", plain: loopback(q[0]), tls: loopback(q[1]), movable: loopback(q[5]), log: &tail{}, remove: data}
 		text, err := render(turnoutTemplate, turnoutValues{
-			fmt.Sprintf("gw-%d", i+1), filepath.Join(data, "data"), q[0], q[1], q[2], q[3], q[4], w.certificate, strings.Join(join, ", "), n})
+			fmt.Sprintf("gw-%d", i+1), filepath.Join(data, "data"), q[0], q[1], q[2], q[3], q[4], w.certificate, strings.Join(join, ", "), n, q[5]})
 		if err != nil {
 			return all, err
 		}

@@ -27,6 +27,7 @@ type row struct {
 var (
 	rowPlainMemory  = &row{"memory of an idle plain session", "KB", 2, "≤ 0.2"}
 	rowTLSMemory    = &row{"memory of an idle TLS session", "KB", 2, "≤ 0.5"}
+	rowMovableTLS   = &row{"memory of an idle TLS session with hand-over", "KB", 2, "≤ 0.1"}
 	rowConnectCPU   = &row{"CPU time per CONNECT → CONNACK → close", "µs", 1, "≤ 0.75"}
 	rowConnect      = &row{"… per second", "/s", 0, "≥ 1.15"}
 	rowNoReuse      = &row{"… per second with tcp_tw_reuse=0", "/s", 0, ""}
@@ -38,7 +39,7 @@ var (
 )
 
 // versusRows are the rows in their order.
-var versusRows = []*row{rowPlainMemory, rowTLSMemory, rowConnectCPU, rowConnect, rowNoReuse, rowPublish, rowPublishP99, rowPublishCPU, rowHandshake, rowHandshakeCPU}
+var versusRows = []*row{rowPlainMemory, rowTLSMemory, rowMovableTLS, rowConnectCPU, rowConnect, rowNoReuse, rowPublish, rowPublishP99, rowPublishCPU, rowHandshake, rowHandshakeCPU}
 
 // rowKey is a row of one proxy's.
 type rowKey struct {

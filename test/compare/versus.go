@@ -69,8 +69,8 @@ func measureThroughput(ctx context.Context, w *world, r *report) error {
 // and the TLS sessions one after the other, each on fresh processes.
 func measureMemory(ctx context.Context, w *world, r *report) error {
 	for round := range w.plan.rounds {
-		for _, overTLS := range []bool{false, true} {
-			if err := measureIdle(ctx, w, r, round, overTLS); err != nil {
+		for _, row := range []*row{rowPlainMemory, rowTLSMemory, rowMovableTLS} {
+			if err := measureIdle(ctx, w, r, round, row); err != nil {
 				return err
 			}
 		}
@@ -78,10 +78,10 @@ func measureMemory(ctx context.Context, w *world, r *report) error {
 	return nil
 }
 
-func measureIdle(ctx context.Context, w *world, r *report, round int, overTLS bool) error {
-	row, rate, kind := rowPlainMemory, openRate, "plain"
+func measureIdle(ctx context.Context, w *world, r *report, round int, row *row) error {
+	overTLS, rate, kind := row != rowPlainMemory, openRate, "plain"
 	if overTLS {
-		row, rate, kind = rowTLSMemory, openRateTLS, "TLS"
+		rate, kind = openRateTLS, "TLS"
 	}
 	var held []*idle
 	defer func() {
@@ -93,6 +93,9 @@ func measureIdle(ctx context.Context, w *world, r *report, round int, overTLS bo
 		p, err := s.start(w, ctx)
 		if err != nil {
 			return err
+		}
+		if row == rowMovableTLS && p.movable != "" {
+			p.tls = p.movable
 		}
 		held = append(held, &idle{p: p, overTLS: overTLS, rate: rate})
 	}
