@@ -155,6 +155,19 @@ func (q *batchQueue) depth() int {
 	return len(q.index)
 }
 
+// copyUnwritten returns the records that are being written, and then those that wait.
+func (q *batchQueue) copyUnwritten() (records []record) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for b := range q.taken {
+		records = append(records, b.records...)
+	}
+	for _, b := range q.batches {
+		records = append(records, b.records...)
+	}
+	return records
+}
+
 // age returns for how long the oldest record has been waiting or being written.
 func (q *batchQueue) age(now time.Time) (age time.Duration) {
 	q.mu.Lock()

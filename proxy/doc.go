@@ -24,6 +24,7 @@
 // refusal.go decides what a refused device is told, for every reason. Beside the path of a connection there are:
 //
 //	gateway.go, stop.go    starting, draining and stopping; loopstate.go is what the gateway keeps for each event loop
+//	upgrade.go             giving sessions to the next process, and taking those of the last one (package handover)
 //	view.go                the routing view, rebuilt when the topology changes
 //	loads.go               choosing the least loaded cluster for new devices
 //	brokers.go             what the gateway reports about broker nodes

@@ -263,5 +263,5 @@ func (g *Gateway) Addrs() map[string]net.Addr {
 
 // hasFreeDescriptors reports whether there are descriptors for one more device. Each device counts as two, because it needs a connection to a node.
 func (g *Gateway) hasFreeDescriptors() bool {
-	return 2*g.sessions.Len()+2*int(g.pendingCount.Load())+g.carrier.Running() < g.descriptors
+	return 2*(g.sessions.Len()+g.admission.Reserved()+int(g.pendingCount.Load()))+g.carrier.Running() < g.descriptors
 }

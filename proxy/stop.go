@@ -13,12 +13,16 @@ import (
 // returns when no session is left, or with the context's error. reference names other servers for MQTT 5.0 devices (5.0 §4.11); it may be empty.
 func (g *Gateway) Drain(ctx context.Context, perSecond int, reference string) error {
 	g.stopAccepting()
-	for _, ls := range g.loops {
-		ls.loop.Post(ls.hurry)
-	}
+	g.hurryPending()
 	e := session.NewEnding(fsm.CloseDisconnect, relay.CauseDrained)
 	e.Reference = reference
 	return evict.CloseAll(ctx, g.sessions, perSecond, e, func() bool { return g.pendingCount.Load() > 0 })
+}
+
+func (g *Gateway) hurryPending() {
+	for _, ls := range g.loops {
+		ls.loop.Post(ls.hurry)
+	}
 }
 
 // stopAccepting closes the listeners.

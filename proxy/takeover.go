@@ -13,9 +13,8 @@ const (
 	begunQueued = 256                    // batches that wait to be sent
 )
 
-// sessionBegan ends the older session of the device on this gateway, and has the other gateways told. It runs on the loop of the session.
-func (ls *loopState) sessionBegan(s *session.Session) {
-	g := ls.g
+// endDuplicate ends the older one if the device of s has two sessions on this gateway.
+func (g *Gateway) endDuplicate(s *session.Session) {
 	if !g.cfg.Takeover {
 		return
 	}
@@ -25,10 +24,16 @@ func (ls *loopState) sessionBegan(s *session.Session) {
 		other.YieldTo(s.Notice(DeviceHash{}))
 		s.YieldTo(other.Notice(DeviceHash{}))
 	}
-	if g.sessions.Watched() {
+}
+
+// sessionBegan ends the older session of the device on this gateway, and has the other gateways told. It runs on the loop of the session.
+func (ls *loopState) sessionBegan(s *session.Session) {
+	g := ls.g
+	g.endDuplicate(s)
+	if !g.cfg.Takeover || g.sessions.Watched() {
 		return // the session directory finds sessions on other gateways
 	}
-	if len(topo.Gateways) < 2 || topo.Features < fsm.FeaturesSecond {
+	if topo := g.tables.Topology(); len(topo.Gateways) < 2 || topo.Features < fsm.FeaturesSecond {
 		return // older releases do not know the question
 	}
 	d, ok := session.HashDevice(s.Key, s.ClientID())

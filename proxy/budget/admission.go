@@ -14,6 +14,7 @@ import (
 type Admission struct {
 	maxSessions int64 // 0: no limit
 	sessions    atomic.Int64
+	reserved    atomic.Int64
 	gateway     *bucket // nil: no limit
 	sources     sourceTable
 	limits      atomic.Pointer[limits]
@@ -39,7 +40,7 @@ func NewAdmission(maxSessions, connectsPerSecond uint32) *Admission {
 // Admit asks for a place for a device that has sent its CONNECT. perSource is the limit of CONNECTs per second for its source address, 0 for none.
 // If the answer is empty, the caller must call Leave once: when the session ends, or when the device gets none.
 func (a *Admission) Admit(now time.Time, source netip.Addr, perSource uint32) Limit {
-	if n := a.sessions.Add(1); a.maxSessions > 0 && n > a.maxSessions {
+	if n := a.sessions.Add(1); a.maxSessions > 0 && n+a.reserved.Load() > a.maxSessions {
 		a.sessions.Add(-1)
 		return TooManySessions
 	}
@@ -49,6 +50,15 @@ func (a *Admission) Admit(now time.Time, source netip.Addr, perSource uint32) Li
 	}
 	return reached
 }
+
+// Enter takes places for n sessions that exist already, whatever the limits say. Leave is due for each.
+func (a *Admission) Enter(n int) { a.sessions.Add(int64(n)) }
+
+// Reserve keeps n more places free for Enter. A negative n takes that back.
+func (a *Admission) Reserve(n int) { a.reserved.Add(int64(n)) }
+
+// Reserved returns the number of places that are kept free.
+func (a *Admission) Reserved() int { return int(a.reserved.Load()) }
 
 // Leave gives back the place of a device.
 func (a *Admission) Leave() { a.sessions.Add(-1) }

@@ -35,6 +35,11 @@ func (ln *Listener) attach() error {
 	if err != nil {
 		return err
 	}
+	return ln.startAccepting()
+}
+
+// startAccepting sets all options of the socket, which may come from another process, and adds it to the loops.
+func (ln *Listener) startAccepting() error {
 	// What it accepts inherits the options.
 	if err := setInt(ln.fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1); err != nil {
 		return err
@@ -42,10 +47,12 @@ func (ln *Listener) attach() error {
 	if err := sysOptions(ln.fd, &ln.group.opts); err != nil {
 		return err
 	}
+	deferSeconds := 0
 	if ln.opts.DeferAccept {
-		if err := setInt(ln.fd, unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, 1); err != nil {
-			return err
-		}
+		deferSeconds = 1
+	}
+	if err := setInt(ln.fd, unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, deferSeconds); err != nil {
+		return err
 	}
 	errs := make([]error, len(ln.group.loops))
 	ln.group.each(func(l *Loop) { errs[l.index] = l.poll.ep.attach(l, ln) })

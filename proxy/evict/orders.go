@@ -60,14 +60,30 @@ type requests struct {
 // Request asks for the end of a session and reports whether it exists. It is closed ahead of all others, when the rate
 // allows. fsm.CloseNextConnect closes nothing. Any goroutine may call it.
 func (s *Scheduler) Request(id uint64, mode fsm.CloseMode, cause relay.Cause) bool {
+	if mode == fsm.CloseNextConnect {
+		return s.Sessions.Get(id) != nil
+	}
+	return s.RequestEnding(id, session.NewEnding(mode, cause))
+}
+
+// RequestEnding is Request with a given ending.
+func (s *Scheduler) RequestEnding(id uint64, e session.Ending) bool {
 	exists, r := s.Sessions.Get(id) != nil, &s.requests
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if _, again := r.endings[id]; exists && !again && mode != fsm.CloseNextConnect {
-		r.endings[id], r.fresh = session.NewEnding(mode, cause), append(r.fresh, id)
+	if _, again := r.endings[id]; exists && !again {
+		r.endings[id], r.fresh = e, append(r.fresh, id)
 		s.Wake()
 	}
 	return exists
+}
+
+// FindRequest returns the ending that was requested for a session. Any goroutine may call it.
+func (s *Scheduler) FindRequest(id uint64) (e session.Ending, requested bool) {
+	s.requests.mu.Lock()
+	defer s.requests.mu.Unlock()
+	e, requested = s.requests.endings[id]
+	return e, requested
 }
 
 func (r *requests) checkRequest(c *candidate) (decision, bool) {

@@ -38,6 +38,7 @@ const (
 	telling        // and then the device
 	breaking       // one side broke; the other gets what came before
 	over
+	frozen // on its way to or from another process; see freeze.go
 )
 
 // Adopt takes over the pair, on the loop of both connections. From here on the session may be known to others: End and Bytes can be called.
@@ -332,6 +333,9 @@ func (s *Session) Loop() *event.Loop { return s.ends[0].Loop() }
 
 // DeviceLeft tells whether the device has sent a DISCONNECT or ended its stream, be the end read or not. On the loop only.
 func (s *Session) DeviceLeft() bool {
+	if s.phase == frozen {
+		return s.disconnected()
+	}
 	return s.phase != relaying || s.ended[FromDevice] || s.disconnected() || s.ends[FromDevice].PeerEnded()
 }
 

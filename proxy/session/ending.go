@@ -8,15 +8,17 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/relay"
 )
 
-// Ending is how the gateway ends a session.
+// Ending is how the gateway ends a session. The tags are for package handover.
 type Ending struct {
-	Cause relay.Cause
-	Code  byte // reason code of the DISCONNECT to a 5.0 device, 0 for none; a 3.x device only sees the close
-	Will  bool // the broker gets no DISCONNECT and publishes the device's will
+	Cause relay.Cause `cbor:"1,keyasint"`
+	// Code is the reason code of the DISCONNECT to a 5.0 device, 0 for none; a 3.x device only sees the close.
+	Code byte `cbor:"2,keyasint"`
+	Will bool `cbor:"3,keyasint"` // the broker gets no DISCONNECT and publishes the device's will
 	// Reference names another server for a 5.0 device (§4.11); empty: the device connects to the same address again.
-	Reference string
+	Reference string `cbor:"4,keyasint"`
 	// Detail is a fixed word that is more exact than Cause, and Text says it in a sentence. Both may be empty.
-	Detail, Text string
+	Detail string `cbor:"5,keyasint"`
+	Text   string `cbor:"6,keyasint"`
 }
 
 // NewEnding returns the ending for a close mode other than fsm.CloseNextConnect. 5.0 §3.14.2.1 has the reason codes.

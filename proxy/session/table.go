@@ -33,19 +33,23 @@ type Table struct {
 	NoteLeft func(*Session, relay.Stats, *Ending) string
 	// NoteAdopted is called on the loop of each new session, once the table lists it. It may be nil.
 	NoteAdopted func(*Session)
+	// NoteInherited and NoteReleased take the Watcher's place for a session that came from the previous process or went
+	// to the next one. They run on its loop, while the table lists it. Both may be nil.
+	NoteInherited, NoteReleased func(*Session)
 
 	watcher   atomic.Pointer[Watcher]
 	ended     func(*Session, relay.Stats, *Ending)
 	total     atomic.Int64
 	connected atomic.Int64  // of these, sessions whose device has not left
 	keyless   atomic.Uint32 // spreads sessions without a key over the shards
+	skipped   uint64        // see SkipIDs
 	shards    [1 << shardBits]shard
 }
 
 type shard struct {
 	mu     sync.Mutex
 	lastID uint64
-	byID   []entry             // sorted; grows at its end only
+	byID   []entry             // sorted; only inherited sessions are inserted before its end
 	holes  int                 // entries of byID whose session has ended
 	byKey  map[uint64]*Session // KeyHash → first session of its list
 	// byClient finds devices whose client identifier differs from their key, because very many may share that key.
@@ -96,26 +100,36 @@ func (t *Table) Adopt(info Info, pair relay.Pair) *Session {
 	if s.Key == "" {
 		sh = &t.shards[t.keyless.Add(1)%(1<<shardBits)]
 	}
-	client, filed := clientHash(s.Key, info.ClientID)
+	t.addSession(sh, hash, s)
+	if t.NoteAdopted != nil {
+		t.NoteAdopted(s)
+	}
+	t.tellWatcher(s, "")
+	return s
+}
+
+// addSession files a session whose key has this hash, and gives it an id unless it has one.
+func (t *Table) addSession(sh *shard, hash uint64, s *Session) {
+	client, filed := clientHash(s.Key, s.ClientID())
 	t.total.Add(1)
 	t.connected.Add(1)
-	defer t.tellWatcher(s, "") // after the unlock
-	if t.NoteAdopted != nil {
-		defer t.NoteAdopted(s)
-	}
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	sh.lastID++
-	s.ID = sh.lastID
-	sh.byID = append(sh.byID, entry{s.ID, s})
+	at := len(sh.byID)
+	if s.ID == 0 {
+		sh.lastID++
+		s.ID = sh.lastID
+	} else {
+		at = sh.positionAfter(s.ID - 1)
+	}
+	sh.byID = slices.Insert(sh.byID, at, entry{s.ID, s})
 	sh.places[s.Place]++
 	if s.Key != "" {
-		sh.linkKey(hash, s)
+		sh.linkKey(hash, at)
 	}
 	if filed {
-		s.details.older, sh.byClient[client] = sh.byClient[client], s
+		sh.linkClient(client, s)
 	}
-	return s
 }
 
 // clientHash returns the key in shard.byClient. filed is false for a device that does not belong there.
@@ -127,7 +141,8 @@ func clientHash(key fsm.DeviceKey, clientID string) (hash uint64, filed bool) {
 	return d.Client, ok
 }
 
-func (t *Table) removeSession(s *Session) {
+// removeSession returns what the table kept for the session.
+func (t *Table) removeSession(s *Session) (ending *Ending, waiters []func()) {
 	client, filed := clientHash(s.Key, s.ClientID())
 	sh := s.lockShard()
 	defer sh.mu.Unlock()
@@ -141,6 +156,7 @@ func (t *Table) removeSession(s *Session) {
 		sh.uncountPlace(s)
 		t.connected.Add(-1)
 	}
+	ending, waiters = sh.endings[s], sh.waiters[s]
 	delete(sh.endings, s)
 	delete(sh.waiters, s)
 	sh.byID[sh.positionAfter(s.ID)-1].session = nil
@@ -148,6 +164,7 @@ func (t *Table) removeSession(s *Session) {
 		sh.dropHoles()
 	}
 	t.total.Add(-1)
+	return ending, waiters
 }
 
 // Len returns the number of sessions, including those whose device has left.
@@ -202,14 +219,37 @@ func (sh *shard) uncountPlace(s *Session) {
 	}
 }
 
-func (sh *shard) linkKey(hash uint64, s *Session) {
-	first := sh.byKey[hash]
+// linkKey adds the session at a position of byID to the list of its key.
+func (sh *shard) linkKey(hash uint64, at int) {
+	s, first := sh.byID[at].session, sh.byKey[hash]
 	if first == nil {
 		s.next, s.prev, sh.byKey[hash] = s, s, s
 		return
 	}
-	s.next, s.prev = first, first.prev
-	s.prev.next, first.prev = s, s
+	before := first.prev
+	if s.ID < first.ID {
+		sh.byKey[hash] = s
+	} else {
+		// Only an inherited session has to search. If very many share its key, byID has a neighbour sooner than the list.
+		for before.ID > s.ID {
+			before, at = before.prev, max(at-1, 0)
+			if near := sh.byID[at].session; near != nil && near.Key == s.Key {
+				before = near
+			}
+		}
+	}
+	s.next, s.prev = before.next, before
+	s.prev.next, s.next.prev = s, s
+}
+
+func (sh *shard) linkClient(hash uint64, s *Session) {
+	newest := sh.byClient[hash]
+	link := &newest
+	for *link != nil && (*link).ID > s.ID {
+		link = &(*link).details.older
+	}
+	s.details.older, *link = *link, s
+	sh.byClient[hash] = newest
 }
 
 func (sh *shard) unlinkKey(hash uint64, s *Session) {
