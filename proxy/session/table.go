@@ -125,7 +125,7 @@ func (t *Table) addSession(sh *shard, hash uint64, s *Session) {
 	sh.byID = slices.Insert(sh.byID, at, entry{s.ID, s})
 	sh.places[s.Place]++
 	if s.Key != "" {
-		sh.linkKey(hash, at)
+		sh.linkKey(hash, s)
 	}
 	if filed {
 		sh.linkClient(client, s)
@@ -219,9 +219,8 @@ func (sh *shard) uncountPlace(s *Session) {
 	}
 }
 
-// linkKey adds the session at a position of byID to the list of its key.
-func (sh *shard) linkKey(hash uint64, at int) {
-	s, first := sh.byID[at].session, sh.byKey[hash]
+func (sh *shard) linkKey(hash uint64, s *Session) {
+	first := sh.byKey[hash]
 	if first == nil {
 		s.next, s.prev, sh.byKey[hash] = s, s, s
 		return
@@ -229,9 +228,9 @@ func (sh *shard) linkKey(hash uint64, at int) {
 	before := first.prev
 	if s.ID < first.ID {
 		sh.byKey[hash] = s
-	} else {
+	} else if s.ID < before.ID {
 		// Only an inherited session has to search. If very many share its key, byID has a neighbour sooner than the list.
-		for before.ID > s.ID {
+		for at := sh.positionAfter(s.ID) - 1; before.ID > s.ID; {
 			before, at = before.prev, max(at-1, 0)
 			if near := sh.byID[at].session; near != nil && near.Key == s.Key {
 				before = near
