@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -194,8 +195,9 @@ type batchWriter struct {
 	workers  int                                  // batches that are written at the same time
 	pause    time.Duration                        // before the second try; doubles after each
 
-	more  chan struct{} // capacity 1; wakes a worker
-	queue batchQueue
+	more       chan struct{} // capacity 1; wakes a worker
+	queue      batchQueue
+	handedOver atomic.Bool // the next process writes the rest
 }
 
 func newBatchWriter(what string, p Proposer, log *slog.Logger, results *prometheus.CounterVec, flights int) batchWriter {
@@ -234,7 +236,9 @@ func (w *batchWriter) run(ctx context.Context) {
 		flights.Go(func() { w.worker(ctx) })
 	}
 	flights.Wait()
-	w.flush()
+	if !w.handedOver.Load() {
+		w.flush()
+	}
 }
 
 // worker writes one batch after the other until ctx ends.

@@ -55,8 +55,11 @@ func (g *Gateway) ReceiveSessions(offer []byte) (*handover.Receiver, error) {
 // does nothing on systems where sessions cannot move.
 func (g *Gateway) PauseAccepting() { g.eachSharedListener((*event.Listener).Pause) }
 
-// ResumeAccepting undoes PauseAccepting, and a successor's changes to the options of the listening sockets.
+// ResumeAccepting follows a failed hand-over. It also undoes the successor's changes to the sockets' options.
 func (g *Gateway) ResumeAccepting() (err error) {
+	for _, w := range g.listWriters() {
+		w.handedOver.Store(false)
+	}
 	g.eachSharedListener(func(ln *event.Listener) { err = errors.Join(err, ln.Resume()) })
 	return err
 }
@@ -80,11 +83,16 @@ func (g *Gateway) whileOpen(f func()) {
 	}
 }
 
-func (g *Gateway) exposeParts() *handover.Gateway {
-	writers := []*batchWriter{
+// listWriters returns the writers by handover.Queue.
+func (g *Gateway) listWriters() []*batchWriter {
+	return []*batchWriter{
 		handover.Bindings: &g.bindings.batchWriter, handover.RuleBindings: &g.ruleBinds.batchWriter,
 		handover.Confirmations: &g.seen.batchWriter,
 	}
+}
+
+func (g *Gateway) exposeParts() *handover.Gateway {
+	writers := g.listWriters()
 	return &handover.Gateway{
 		Listeners: describeListeners(g.cfg.Listeners), Tables: g.tables, Sessions: g.sessions, Admission: g.admission,
 		Evictions: g.evictions, Carrier: g.carrier, Log: g.connections, Rules: g.rules,
@@ -96,6 +104,7 @@ func (g *Gateway) exposeParts() *handover.Gateway {
 		Pending: func() int { return int(g.pendingCount.Load()) },
 		Backlog: func() (records []handover.Record) {
 			for queue, w := range writers {
+				w.handedOver.Store(true)
 				for _, r := range w.queue.copyUnwritten() {
 					records = append(records, handover.Record{Queue: handover.Queue(queue), Binding: r.Binding, Tenant: r.tenant})
 				}

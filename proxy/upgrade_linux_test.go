@@ -66,15 +66,23 @@ func TestSessionsThatStayAreDrained(t *testing.T) {
 	t.Parallel()
 	x := newLineage(t)
 	x.cfg.Listeners[1].TLS.HandOver = false
-	kept, atBroker := x.start().join(t, "tcp", entry{}, packet5("tcp"), accept5)
-	told := make(chan []byte, 3)
-	for _, kind := range kinds[1:] {
-		d, _ := x.join(t, kind, entry{}, packet5(kind), accept5)
+	kept, atBroker := x.start().join(t, "tcp", entry{}, packet5("kept"), accept5)
+	told := make(chan []byte, len(kinds))
+	x.Assign("tcp", "east")
+	for _, kind := range kinds {
+		d := x.arrive(kind, entry{})
+		_, _ = d.Write(packet5(kind))
+		expect(t, d, accept5)
 		go func() { got, _ := d.ended(); told <- got; _ = d.Close() }()
 	}
 	x.cfg.Listeners = slices.Clone(x.cfg.Listeners[:3])
 	x.cfg.Listeners[2].WebSocketPath = ""
-	want := handover.Survey{Movable: 1, Staying: map[handover.Reason]int{"tls_off": 1, handover.ListenerChanged: 2}}
+	spec := x.Topology().Cluster("east").Spec
+	spec.TLS = &fsm.UpstreamTLS{Insecure: true}
+	x.Write(&fsm.PutCluster{Name: "east", Spec: spec})
+	want := handover.Survey{Movable: 1, Staying: map[handover.Reason]int{
+		"tls_off": 1, handover.ListenerChanged: 2, handover.ClusterChanged: 1,
+	}}
 	forecast, err := x.gw.SurveySessions(HandOverTerms(x.cfg))
 	x.check(err)
 	if result := x.start().finish(); !reflect.DeepEqual(forecast, want) || !reflect.DeepEqual(result, want) {
@@ -133,6 +141,23 @@ func TestConnectsDuringAHandOver(t *testing.T) {
 	if result := x.sender.Result(); result.Movable != 2 || result.Staying[handover.Connecting] != 1 {
 		t.Errorf("without patience: %v", result)
 	}
+}
+
+// TestHandOverWaitsForAnEnding: a drain would cut off the answer that a device awaits behind its half-close.
+func TestHandOverWaitsForAnEnding(t *testing.T) {
+	t.Parallel()
+	x, halfClosed := newLineage(t).start(), make(chan struct{})
+	x.west.setScript(func(v *brokerConn) { v.accept(); close(halfClosed); <-t.Context().Done() })
+	d, v := x.join(t, "tcp", entry{}, packet3("a"), accept3)
+	x.check(d.finish())
+	<-halfClosed
+	x.start().expectWaiting()
+	v.answer([]byte{0xD0, 0})
+	x.check(v.conn.Close())
+	if result := x.finish(); result.Movable > 0 || len(result.Staying) > 0 {
+		t.Errorf("result %v", result)
+	}
+	expectEnd(t, d, []byte{0xD0, 0})
 }
 
 // TestChangesDuringAHandOver gives a frozen session each reason to end. The gateway that continues it must follow.

@@ -1,6 +1,7 @@
 package evict
 
 import (
+	"sync"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -20,6 +21,8 @@ const (
 type returns struct {
 	view func() *route.View
 	bind func(*session.Session)
+
+	mu   sync.Mutex          // guards sent
 	sent map[uint64]sentHome // by hash of the device key
 }
 
@@ -41,7 +44,7 @@ func (r *returns) checkAway(c *candidate) (decision, bool) {
 	if c.Away() == session.AtStandby {
 		d.home = 0 // the leader has seen the cluster work
 	}
-	if failed := r.countFailures(c); c.Away() == session.Declined || c.Away() != session.AtHome && failed > 0 {
+	if failed := r.countFailures(c.Session); c.Away() == session.Declined || c.Away() != session.AtHome && failed > 0 {
 		d.notBefore = c.Since().Add(min(maxBackoff, minBackoff<<failed))
 	}
 	return d, true
@@ -66,18 +69,37 @@ func (r *returns) findHome(c *candidate) *fsm.Node {
 }
 
 // countFailures returns how often in a row the device was sent home and came back elsewhere at once.
-func (r *returns) countFailures(c *candidate) uint8 {
-	if last := r.sent[session.KeyHash(c.Key)]; c.Since().UnixNano()-last.at < int64(minBackoff) {
+func (r *returns) countFailures(s *session.Session) uint8 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if last := r.sent[session.KeyHash(s.Key)]; s.Since().UnixNano()-last.at < int64(minBackoff) {
 		return last.times
 	}
 	return 0
 }
 
 func (r *returns) rememberReturn(c *candidate) {
+	r.storeReturns(c.Key, c.now, r.countFailures(c.Session)+1)
+}
+
+func (r *returns) storeReturns(key fsm.DeviceKey, at time.Time, times uint8) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if len(r.sent) >= maxSentHome {
 		clear(r.sent)
 	}
-	r.sent[session.KeyHash(c.Key)] = sentHome{c.now.UnixNano(), min(r.countFailures(c)+1, 16)}
+	r.sent[session.KeyHash(key)] = sentHome{at.UnixNano(), min(times, 16)}
+}
+
+// FailedReturns returns the argument of Inherited for a session that goes to the next process.
+func (s *Scheduler) FailedReturns(one *session.Session) uint8 { return s.home.countFailures(one) }
+
+// Inherited is Added for a session of the previous process. The device keeps its backoff.
+func (s *Scheduler) Inherited(one *session.Session, failedReturns uint8) {
+	if failedReturns > 0 {
+		s.home.storeReturns(one.Key, one.Since(), failedReturns)
+	}
+	s.Added(one)
 }
 
 func homeIsSteady(_ *candidate, d *decision, nodes Nodes, watch map[fsm.NodeID]fsm.ClusterID) bool {

@@ -173,6 +173,22 @@ func TestUnwantedDeviceIsLeftAlone(t *testing.T) {
 	})
 }
 
+func TestInheritedDeviceKeepsItsBackoff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, stop := newHomecoming(t)
+		defer stop()
+		h.up.Store(true)
+		h.stray("a", 1, session.Fallback)
+		for s := range h.Sessions.Scan(0, false) {
+			if h.Inherited(s, 3); h.FailedReturns(s) != 3 {
+				t.Error("the next process would not get the backoff")
+			}
+		}
+		h.after(minBackoff<<3-10*time.Second, "a", 0)
+		h.after(30*time.Second, "a", 1)
+	})
+}
+
 // state changes what discovery says of a node of west.
 func (h *homecoming) state(node fsm.NodeName, s fsm.NodeState) {
 	n := h.FindNode("west", node)

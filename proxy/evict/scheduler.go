@@ -55,6 +55,7 @@ type Scheduler struct {
 	needsScan atomic.Bool   // there may be a session that the last scan could not judge
 	requests  requests
 	nodes     leavingNodes
+	home      returns
 
 	// The rest belongs to Run.
 	policies      []policy  // in the order of priority
@@ -75,15 +76,15 @@ func New(o Options) *Scheduler {
 		Options: o, wake: make(chan struct{}, 1), scannedOrders: o.Tables.CloseOrders(),
 		queueByKey: map[queueKey]*queue{}, pacers: map[pacerKey]*budget.Pacer{},
 		requests: requests{endings: map[uint64]session.Ending{}},
+		home:     returns{view: o.View, bind: o.Bind, sent: map[uint64]sentHome{}},
 	}
 	s.nodes.followTopology(time.Now(), o.Tables.Topology())
-	home := &returns{view: o.View, bind: o.Bind, sent: map[uint64]sentHome{}}
 	s.policies = []policy{
 		{check: s.requests.checkRequest},
 		{check: checkOrder, explain: explainOrder},
 		{check: s.nodes.checkLost, explain: s.nodes.explainLost},
 		{check: s.nodes.checkDrained, ready: otherNodeAnswers, explain: s.nodes.explainDrained},
-		{check: home.checkAway, ready: homeIsSteady, explain: explainReturn, closed: home.rememberReturn},
+		{check: s.home.checkAway, ready: homeIsSteady, explain: explainReturn, closed: s.home.rememberReturn},
 	}
 	return s
 }

@@ -73,6 +73,7 @@ type sessionState struct {
 	Relay       relay.State      `cbor:"19,keyasint"`
 	WebSocket   *websocket.State `cbor:"20,keyasint,omitzero"`
 	Tap         *carry.TapState  `cbor:"21,keyasint,omitzero"`
+	Returns     uint8            `cbor:"22,keyasint,omitempty"` // failed attempts to send the device home
 }
 
 // closing is an end that the old process owed to a session of an earlier batch.

@@ -3,8 +3,9 @@ package handover
 import (
 	"fmt"
 	"slices"
-	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
@@ -33,7 +34,21 @@ func NewReceiver(g *Gateway, encodedOffer []byte) (*Receiver, error) {
 	}
 	g.Sessions.Clock.Observe(o.Now)
 	g.Admission.Reserve(int(o.Sessions))
+	growDescriptorTable(2 * uint64(o.Sessions))
 	return &Receiver{gateway: g, reserved: int(o.Sessions)}, nil
+}
+
+// growDescriptorTable makes room for n more descriptors, if it can. Linux doubles the table when it is full, and then
+// waits for an RCU grace period: tens of milliseconds, which a frozen batch should not have to pay.
+func growDescriptorTable(n uint64) {
+	const others = 1024 // listeners, peers, files and new devices
+	var limit unix.Rlimit
+	if unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) != nil {
+		return
+	}
+	if fd, err := unix.FcntlInt(uintptr(unix.Stderr), unix.F_DUPFD_CLOEXEC, int(min(n+others, limit.Cur-1))); err == nil {
+		_ = unix.Close(fd)
+	}
 }
 
 // Close frees the places of sessions that did not come. It is idempotent.
@@ -159,7 +174,7 @@ func (p *Prepared) Discard() {
 		p.files = p.files[len(p.conns):]
 	}
 	for _, fd := range p.files {
-		_ = syscall.Close(fd) // nothing was written
+		_ = unix.Close(fd) // nothing was written
 	}
 }
 
@@ -199,7 +214,7 @@ func (p *Prepared) startSessions() {
 			pair.Tally = pair.Tally.WithTap(g.Carrier.RestoreTap(st.Tap, owner, at, st.Version))
 		}
 		s := g.Sessions.Inherit(st.ID, info, pair, &st.Relay)
-		g.Evictions.Added(s)
+		g.Evictions.Inherited(s, st.Returns)
 		g.Began(s)
 	}
 }

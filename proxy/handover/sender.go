@@ -25,7 +25,7 @@ const (
 
 // Sender gives sessions away. Use it and its batches from one goroutine at a time. It needs no closing.
 type Sender struct {
-	// Patience bounds the wait for CONNECTs and carries in progress, once all other sessions have moved.
+	// Patience bounds the wait for CONNECTs, carries and endings in progress, once all other sessions have moved.
 	Patience time.Duration
 
 	gateway  *selector
@@ -63,7 +63,7 @@ func (s *Sender) Offer() []byte {
 }
 
 // Freeze returns the next batch, or io.EOF when nothing more can move. The gateway must have stopped accepting. Freeze
-// waits while only CONNECTs and carries in progress are left; after the context's error it may be called again.
+// waits while only CONNECTs, carries and endings in progress are left. After the context's error, call it again.
 func (s *Sender) Freeze(ctx context.Context) (*Batch, error) {
 	if s.open != nil {
 		return nil, errors.New("the previous batch was neither resumed nor released")
@@ -107,7 +107,7 @@ func (s *Sender) endPass() []Record {
 		g.Hurry()
 	}
 	s.pass, s.passAt = nil, now.Add(minPassPause+visitPause*time.Duration(g.Sessions.Len()))
-	s.done = s.pending+s.result.Staying[Carrying] == 0 || !now.Before(s.deadline)
+	s.done = s.pending+s.result.Staying[Carrying]+s.result.Staying[Ending] == 0 || !now.Before(s.deadline)
 	if s.pending > 0 {
 		s.result.Staying[Connecting] = s.pending
 	}
@@ -122,6 +122,7 @@ func (s *Sender) freezeGroup(b *Batch, state *batchState) error {
 	g, described := s.gateway, make([]sessionState, len(s.group))
 	for i, one := range s.group {
 		described[i] = describeSession(one.ID, one.Info(), g.Listeners[one.Listener].Name)
+		described[i].Returns = g.Evictions.FailedReturns(one)
 		described[i].Username = g.Log.FindUsername(string(one.Key), one.ClientID(), int64(one.Begun))
 	}
 	state.Sessions = described[:0]

@@ -14,10 +14,11 @@ import (
 // Reason says why a session stays in the old process. It is one of the constants or a tlsrecord.Obstacle.
 type Reason string
 
-// The reasons that do not concern TLS.
+// The reasons of this package.
 const (
 	Ending          Reason = "ending"
 	ListenerChanged Reason = "listener_changed"
+	ClusterChanged  Reason = "cluster_changed"
 	Carrying        Reason = "carrying"
 	Connecting      Reason = "connecting"
 )
@@ -29,6 +30,8 @@ func (r Reason) Text() string {
 		return "the session is already ending"
 	case ListenerChanged:
 		return "the new configuration removes the listener, or changes its role, its transport or tls.hand_over"
+	case ClusterChanged:
+		return "tls.hand_over of the cluster was turned off"
 	case Carrying:
 		return "the session is still being carried from another broker"
 	case Connecting:
@@ -74,7 +77,7 @@ func surveySessions(g *Gateway, encoded []byte) (*selector, Survey, error) {
 	return sel, survey, nil
 }
 
-// countSessions takes a session that is being carried as movable, because a Sender waits for it.
+// countSessions expects carries and endings to finish, because a Sender waits for them.
 func (sel *selector) countSessions() Survey {
 	survey, p := Survey{Staying: map[Reason]int{}}, newPass(sel.Sessions, session.ScanBatch)
 	for group := p.nextGroup(); len(group) > 0; group = p.nextGroup() {
@@ -82,7 +85,7 @@ func (sel *selector) countSessions() Survey {
 			for _, s := range group {
 				if r := sel.findObstacle(s); r == "" || r == Carrying {
 					survey.Movable++
-				} else {
+				} else if r != Ending {
 					survey.Staying[r]++
 				}
 			}
@@ -105,6 +108,10 @@ func (sel *selector) findObstacle(s *session.Session) Reason {
 		return ListenerChanged
 	case upstream.Layer() != nil:
 		return Carrying
+	case upstream.HasRecords():
+		if c := sel.Tables.Topology().ClusterByID(s.Place.Cluster); c != nil && (c.Spec.TLS == nil || !c.Spec.TLS.HandOver) {
+			return ClusterChanged
+		}
 	}
 	return ""
 }

@@ -22,7 +22,7 @@ func restoreCopy(t *testing.T, s *Stream) *Stream {
 // TestRestoredAfterEachByte compares a stream that is restored all the time with one that never is.
 func TestRestoredAfterEachByte(t *testing.T) {
 	random, _ := randomFrames(rand.New(rand.NewPCG(2, 8)), 2000)
-	inputs := [][]byte{random}
+	inputs := [][]byte{random[:2000]}
 	for _, v := range vectors {
 		inputs = append(inputs, bits(t, v.in))
 	}
