@@ -25,6 +25,7 @@ func TestOldAndSmallDevices(t *testing.T) {
 		{Name: "mqtts", Address: "127.0.0.1:0", TLS: &TLSConfig{CertFile: cert, KeyFile: key}},
 		{Name: "old", Address: "127.0.0.1:0", TLS: &TLSConfig{CertFile: cert, KeyFile: key, CipherSuites: []string{"AES128-SHA"}, MaxRecordSize: 512}},
 	}
+	cfg.Listeners[1].TLS.HandOver = usesMovableTLS(t)
 	g := newTestGateway(t, w, cfg)
 	old := func(listener string) *tls.Conn {
 		return tls.Client(g.dialTo(listener), &tls.Config{

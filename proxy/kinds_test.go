@@ -34,7 +34,7 @@ func everyKind(ca *authority, edit func(*ListenerConfig)) Config {
 	for _, kind := range kinds {
 		l := ListenerConfig{Name: kind, Address: "127.0.0.1:0"}
 		if kind == "tls" || kind == "wss" {
-			l.TLS = &TLSConfig{CertFile: cert, KeyFile: key}
+			l.TLS = &TLSConfig{CertFile: cert, KeyFile: key, HandOver: usesMovableTLS(ca.t)}
 		}
 		if kind == "ws" || kind == "wss" {
 			l.WebSocketPath = "/mqtt"

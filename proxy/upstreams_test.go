@@ -57,7 +57,9 @@ func TestUpstreamTLS(t *testing.T) {
 				}
 				return tls.NewListener(ln, &tls.Config{Certificates: []tls.Certificate{pair}})
 			})
-			p := gatewayToBrokers(t, func(s *fsm.ClusterSpec) { s.TLS, s.ProxyProtocol = &fsm.UpstreamTLS{CA: caFile}, header }, b)
+			p := gatewayToBrokers(t, func(s *fsm.ClusterSpec) {
+				s.TLS, s.ProxyProtocol = &fsm.UpstreamTLS{CA: caFile, HandOver: usesMovableTLS(t)}, header
+			}, b)
 			for _, kind := range kinds {
 				d, v := p.join(t, kind, entry{}, packet5("a"), accept5)
 				if header == fsm.ProxyV2 {

@@ -24,7 +24,7 @@ type outcome struct {
 func listenTLS(t *testing.T, g *Group, patience time.Duration, outcomes chan outcome, unread bool) string {
 	config := serverConfig(t)
 	secure := func(c *Conn) {
-		c.StartTLS(config, true, time.Now().Add(patience), func(s *tls.ConnectionState, err error) {
+		c.StartMovableTLS(config, true, usesMovableTLS(t), time.Now().Add(patience), func(s *tls.ConnectionState, err error) {
 			o := outcome{err: err, began: c.HandshakeBegan()}
 			if s != nil {
 				o.version = s.Version
@@ -161,7 +161,7 @@ func TestTLSClient(t *testing.T) {
 				return
 			}
 			_ = c.Write([]byte("PROXY"))
-			c.StartTLS(&tls.Config{InsecureSkipVerify: true}, false, time.Now().Add(patience), func(_ *tls.ConnectionState, err error) {
+			c.StartMovableTLS(&tls.Config{InsecureSkipVerify: true}, false, usesMovableTLS(t), time.Now().Add(patience), func(_ *tls.ConnectionState, err error) {
 				if err != nil {
 					t.Error(err)
 					c.Close()
@@ -186,7 +186,7 @@ func TestTLSClientIsRefused(t *testing.T) {
 				errs <- err
 				return
 			}
-			c.StartTLS(&tls.Config{InsecureSkipVerify: true}, false, time.Now().Add(patience), func(_ *tls.ConnectionState, err error) {
+			c.StartMovableTLS(&tls.Config{InsecureSkipVerify: true}, false, usesMovableTLS(t), time.Now().Add(patience), func(_ *tls.ConnectionState, err error) {
 				c.Close()
 				errs <- err
 			})
@@ -347,7 +347,7 @@ func TestSlotsOfTheRoles(t *testing.T) {
 				t.Error(err)
 				return
 			}
-			c.StartTLS(&tls.Config{InsecureSkipVerify: true}, false, time.Now().Add(30*patience), func(*tls.ConnectionState, error) {})
+			c.StartMovableTLS(&tls.Config{InsecureSkipVerify: true}, false, usesMovableTLS(t), time.Now().Add(30*patience), func(*tls.ConnectionState, error) {})
 		})
 		eventually(t, "the slot taken", func() bool { return g.HandshakesInFlight() == 1 })
 		addr := listenTLS(t, g, 30*patience, make(chan outcome, 8), true)
@@ -382,7 +382,7 @@ func TestCloseDuringHandshake(t *testing.T) {
 		config := serverConfig(t)
 		conns := make(chan *Conn, 1)
 		_, addr := listenLocal(t, g, ListenOptions{}, func(c *Conn) {
-			c.StartTLS(config, true, time.Now().Add(patience), func(*tls.ConnectionState, error) { t.Error("done after Close") })
+			c.StartMovableTLS(config, true, usesMovableTLS(t), time.Now().Add(patience), func(*tls.ConnectionState, error) { t.Error("done after Close") })
 			conns <- c
 		})
 		closing := func(c *Conn) { on(t, c.Loop(), c.Close) }

@@ -119,7 +119,7 @@ func TestTinyRecordsTakeTurns(t *testing.T) {
 func serveTLS(t *testing.T, g *Group, config *tls.Config, h func(*Conn, Events)) string {
 	t.Helper()
 	_, addr := listenLocal(t, g, ListenOptions{}, func(c *Conn) {
-		c.StartTLS(config, true, time.Now().Add(patience), func(_ *tls.ConnectionState, err error) {
+		c.StartMovableTLS(config, true, usesMovableTLS(t), time.Now().Add(patience), func(_ *tls.ConnectionState, err error) {
 			if err != nil {
 				t.Error(err)
 				c.Close()
