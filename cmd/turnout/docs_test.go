@@ -20,7 +20,7 @@ func TestDocsUseRealCommands(t *testing.T) {
 	root.InitDefaultCompletionCmd()
 	example := regexp.MustCompile("(?m)(?:^[ $]*|`)(?:bin/)?turnout ([a-z][^`#|;&\n]*)")
 	longFlag := regexp.MustCompile(` --([a-z-]+)`)
-	for _, page := range append(pages, "README.md") {
+	for _, page := range append(pages, "README.md", "docs/alerts.md", "docs/metrics.md") {
 		text, err := fs.ReadFile(repository, page)
 		if err != nil {
 			t.Fatal(err)

@@ -25,7 +25,7 @@ func newRegistry() (*prometheus.Registry, error) {
 
 // attachLibraryMetrics points the process-global sink of go-metrics, which raft and memberlist write to, at the registry. Nothing expires:
 // the number of series is bounded by the number of gateways, and a counter that vanishes between two rare events breaks every rate. What alert
-// rules and docs/reference/metrics.md name is declared beforehand, so that it is there, with a help text, before it happens the first time.
+// rules and docs/metrics.md name is declared beforehand, so that it is there, with a help text, before it happens the first time.
 func attachLibraryMetrics(r prometheus.Registerer) error {
 	opts := metricsprom.PrometheusOpts{Registerer: r, Name: libraryPrefix}
 	for name, help := range libraryGauges() {

@@ -235,9 +235,9 @@ func TestBalanced(t *testing.T) {
 }
 
 // runbook is what an alert's annotation of that name must be.
-func runbook(alert string) string { return "docs/reference/alerts.md#" + strings.ToLower(alert) }
+func runbook(alert string) string { return "docs/alerts.md#" + strings.ToLower(alert) }
 
-// TestMetrics checks the alert rules, docs/reference/alerts.md, docs/reference/metrics.md and the dashboard against the metrics that gateways serve.
+// TestMetrics checks the alert rules, docs/alerts.md, docs/metrics.md and the dashboard against the metrics that gateways serve.
 func TestMetrics(t *testing.T) {
 	names, text := described(t), scrapeThree(t)
 	for name, summed := range familiesOf(text) {
@@ -272,7 +272,7 @@ func checkAlerts(t *testing.T, names families, text, doc string) {
 			t.Errorf("%s: runbook %q, want %q", r.Alert, got, runbook(r.Alert))
 		}
 		if !strings.Contains(doc, "\n### "+r.Alert+"\n") {
-			t.Errorf("%s: docs/reference/alerts.md does not say what to do", r.Alert)
+			t.Errorf("%s: docs/alerts.md does not say what to do", r.Alert)
 		}
 		if !balanced(r.Expr) {
 			t.Errorf("%s: brackets or quotes are not closed: %s", r.Alert, r.Expr)
@@ -290,7 +290,7 @@ func checkAlerts(t *testing.T, names families, text, doc string) {
 	}
 	for _, m := range regexp.MustCompile(`(?m)^### (Turnout\w+)$`).FindAllStringSubmatch(doc, -1) {
 		if !seen[m[1]] {
-			t.Errorf("docs/reference/alerts.md explains %s, which is no rule", m[1])
+			t.Errorf("docs/alerts.md explains %s, which is no rule", m[1])
 		}
 	}
 	for _, m := range regexp.MustCompile(`(?m)^turnout_alarm\{alarm="(\w+)"\}`).FindAllStringSubmatch(text, -1) {
@@ -327,14 +327,14 @@ func checkMatchers(t *testing.T, r alertRule, text string) {
 
 func readDoc(t *testing.T, page string) string {
 	t.Helper()
-	b, err := os.ReadFile(filepath.Join("..", "..", "docs", "reference", page))
+	b, err := os.ReadFile(filepath.Join("..", "..", "docs", page))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return string(b)
 }
 
-// fromElsewhere are prefixes of metrics that docs/reference/metrics.md explains together: those of the Go and process collectors.
+// fromElsewhere are prefixes of metrics that docs/metrics.md explains together: those of the Go and process collectors.
 var fromElsewhere = []string{"go_", "process_"}
 
 // checkDoc checks that every metric is explained, and that every one that is explained is there.

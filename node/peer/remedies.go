@@ -1,7 +1,7 @@
 package peer
 
 // remedies has every alarm that a gateway can raise, with one sentence that tells the operator what to do next. "This gateway" is the one that raised it.
-// docs/reference/alerts.md has more about each.
+// docs/alerts.md has more about each.
 var remedies = map[string]string{
 	alarmDiskSlow: "Find out what else writes to the disk of data_dir.",
 	alarmDiskHung: "Drain this gateway before anything else, then repair the disk of data_dir.",

@@ -32,7 +32,11 @@ func TestDocsIndexListsEveryPage(t *testing.T) {
 	}
 	for _, page := range manualPages(t) {
 		page = strings.TrimPrefix(page, "docs/")
-		if !strings.Contains(parts[path.Dir(page)], "]("+page+")") {
+		folder := path.Dir(page)
+		if page == "alerts.md" || page == "metrics.md" { // released alert rules and dashboards name these paths
+			folder = "reference"
+		}
+		if !strings.Contains(parts[folder], "]("+page+")") {
 			t.Errorf("%s does not list %s under the heading of its folder", manualIndex, page)
 		}
 	}

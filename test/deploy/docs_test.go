@@ -17,7 +17,7 @@ var (
 	heading = regexp.MustCompile(`(?m)^#{1,6} (.+)$`)
 )
 
-// TestAlertsAreDocumented checks that docs/reference/alerts.md has one section for each alert rule, and no other.
+// TestAlertsAreDocumented checks that docs/alerts.md has one section for each alert rule, and no other.
 func TestAlertsAreDocumented(t *testing.T) {
 	var rules struct {
 		Groups []struct {
@@ -31,7 +31,7 @@ func TestAlertsAreDocumented(t *testing.T) {
 	}
 	sections := map[string]int{}
 	section := regexp.MustCompile(`(?m)^### (Turnout\w+)\n\n[^#\n]`)
-	for _, m := range section.FindAllStringSubmatch(read(t, "docs", "reference", "alerts.md"), -1) {
+	for _, m := range section.FindAllStringSubmatch(read(t, "docs", "alerts.md"), -1) {
 		sections[m[1]]++
 	}
 	for _, g := range rules.Groups {
