@@ -49,7 +49,7 @@ func TestClusters(t *testing.T) {
 	spec := client.ClusterSpec{
 		ManagementURLs: []string{"http://10.1.0.1:18083"}, Credential: "env:WEST", Port: ptr(uint16(1884)), Weight: ptr(uint32(0)),
 		Addresses: map[string]string{"emqx@a/b": "10.1.0.1:1883"}, Channel: &client.ChannelSpec{Kind: "emqx", QoS: ptr(uint8(0))},
-		TLS: &client.UpstreamTLS{ServerName: "brokers.example", CA: "file:/ca.pem"}, ProxyProtocol: "v2", ConnectsPerSecond: 500, NodeConnectsPerSecond: 100,
+		TLS: &client.UpstreamTLS{ServerName: "brokers.example", CA: "file:/ca.pem", HandOver: true}, ProxyProtocol: "v2", ConnectsPerSecond: 500, NodeConnectsPerSecond: 100,
 		Sticky: ptr(false), MaxDevices: 1000, NewDevicesPerSecond: 50,
 	}
 	put, err := c.PutCluster(ctx, "west", spec, client.WriteOptions{IfNoneMatch: true})
@@ -68,7 +68,7 @@ func TestClusters(t *testing.T) {
 	if s := got.Spec; *s.TLS != *spec.TLS || s.ProxyProtocol != "v2" || s.ConnectsPerSecond != 500 || s.NodeConnectsPerSecond != 100 {
 		t.Fatalf("unexpected spec %+v", s)
 	}
-	if s := g.tables.Topology().Cluster("west").Spec; *s.TLS != (fsm.UpstreamTLS{ServerName: "brokers.example", CA: "file:/ca.pem"}) || s.NodeConnectsPerSecond != 100 {
+	if s := g.tables.Topology().Cluster("west").Spec; *s.TLS != (fsm.UpstreamTLS{ServerName: "brokers.example", CA: "file:/ca.pem", HandOver: true}) || s.NodeConnectsPerSecond != 100 {
 		t.Fatalf("unexpected spec in the tables %+v", s)
 	}
 	if s := got.Spec; *s.Sticky || s.MaxDevices != 1000 || s.NewDevicesPerSecond != 50 {

@@ -14,6 +14,7 @@ func TestApplicationListenerConfig(t *testing.T) {
 		`"device" or "application"`:   func(l *ListenerConfig) { l.Role = "app" },
 		`role: must be "application"`: func(l *ListenerConfig) { l.Role = "" },
 		"max_packet_bytes: must":      func(l *ListenerConfig) { l.MaxPacketBytes = 16 },
+		"tls.hand_over: is only":      func(l *ListenerConfig) { l.TLS = &TLSConfig{CertFile: "c", KeyFile: "k", HandOver: true} },
 	} {
 		l := ListenerConfig{Name: "apps", Address: ":1884", Role: RoleApplication}
 		l.Clusters, l.Users = []string{"*"}, []string{"backend"}

@@ -111,6 +111,10 @@ func TestVerbs(t *testing.T) {
 		},
 		{"cluster_add_tls_insecure", "cluster add lab --node a=10.30.0.1:8883 --tls --tls-insecure", "", map[string][]answer{"PUT /v1/clusters/lab": ok(written)}},
 		{"cluster_add_tls_missing", "cluster add lab --node a=10.30.0.1:8883 --tls-ca env:CA", "", nil},
+		{"cluster_add_hand_over_without_tls", "cluster add lab --node a=10.30.0.1:1883 --tls-hand-over", "", nil},
+		{"cluster_set_hand_over", "cluster set north --tls-hand-over", "", map[string][]answer{
+			"GET /v1/clusters/north": ok(north), "PUT /v1/clusters/north": ok(written),
+		}},
 		{"cluster_set_upstream", "cluster set north --tls-ca= --connects-per-second 0", "", map[string][]answer{
 			"GET /v1/clusters/north": ok(north), "PUT /v1/clusters/north": ok(written),
 		}},
