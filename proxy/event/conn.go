@@ -87,7 +87,7 @@ func (c *Conn) SetHandler(h Handler) {
 	if c.mayRead() {
 		c.flags |= fDueRead
 	}
-	if !c.has(fConnecting|fFailed) && c.Held() == 0 {
+	if !c.has(fConnecting|fFailed) && !c.Blocked() {
 		c.flags |= fDueWrite
 	}
 	c.queue()
@@ -129,6 +129,9 @@ func (c *Conn) signal(s flags) {
 	}
 	if s&(fCanRead|fEnded|fBroken) != 0 {
 		c.flags |= fCanRead | fTopRead | fDueRead | s&(fEnded|fBroken)
+	}
+	if c.has(fConnecting) {
+		c.sendQueued() // it may end the connecting
 	}
 	if c.has(fConnecting) {
 		c.connected(s)
@@ -173,6 +176,9 @@ func (c *Conn) deliver() {
 	}
 	if c.handler == nil {
 		return // SetHandler looks again
+	}
+	if c.has(fDueWrite) {
+		c.sendQueued() // Writable promises that everything has gone out
 	}
 	var ev Events
 	if c.has(fDueRead) && c.mayRead() {
@@ -234,7 +240,7 @@ func (c *Conn) readSocket(p []byte) (int, error) {
 	if !c.has(fCanRead) {
 		return 0, ErrAgain
 	}
-	n, err := c.socket().recv(p)
+	n, err := c.receive(p)
 	switch {
 	case n > 0:
 		// Less than there was room for: nothing more until the next event. If the end had been announced by then, that was

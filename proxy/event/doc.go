@@ -11,7 +11,7 @@
 // Conn remembers it; its [Handler] reads until ErrAgain, or calls [Conn.Resume] to let others have their turn, or stops,
 // which makes the peer's kernel hold the rest back. [Conn.Write] takes everything: what the socket does not take is held
 // and sent later, and [Writable] tells when nothing is held any more. A writer that waits for this holds no more than what
-// it wrote last. Layers ([Conn.StartTLS], [Conn.Wrap]) stand on the socket and on each other; Read and Write are those of
+// it wrote last, and one small write that was in a batch. Layers ([Conn.StartTLS], [Conn.Wrap]) stand on the socket and on each other; Read and Write are those of
 // the top one.
 //
 //	event.go      Group, Options, Handler
@@ -23,6 +23,8 @@
 //	handshake.go  TLS handshakes: the goroutine, the way back to the loop; slots.go bounds them, tls.go is the layer after one
 //	tls_freeze.go TLS that can move to another process
 //	poller.go     waiting; epoll_linux.go and sys_linux.go with the kernel's help, portable.go with goroutines
+//	yield.go      sharing processors with other goroutines
+//	batch.go      the reads and the writes of a round in one system call each; engine.go decides whether
 //
 // Only three things cross goroutines: [Loop.Post], a handshake's goroutine, which has the socket to itself until it gives it
 // back, and the goroutines of portable connections.

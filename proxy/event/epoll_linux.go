@@ -3,10 +3,13 @@ package event
 import (
 	"fmt"
 	"os"
+	"slices"
 	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/turnout-mqtt/turnout/proxy/event/uring"
 )
 
 const haveEpoll = true
@@ -87,8 +90,35 @@ func (e *epoll) busy() bool { return e.last > 0 }
 // dispatch serves the events of a round.
 func (e *epoll) dispatch(l *Loop) {
 	e.last = e.n
-	for i := range e.n {
-		ev := &e.events[i]
+	for events := range slices.Chunk(e.events[:e.n], uring.MaxCalls) {
+		if l.batch.ring == nil || len(events) < l.batch.least {
+			e.serveEvents(l, events)
+			continue
+		}
+		for i := range events {
+			if c := findConn(l, &events[i]); c != nil && events[i].Events&unix.EPOLLIN != 0 {
+				l.batch.planRead(c)
+			}
+		}
+		l.batch.begin()
+		e.serveEvents(l, events)
+		l.batch.end()
+	}
+	e.n = 0
+}
+
+// findConn returns the connection of an event, or nil.
+func findConn(l *Loop, ev *unix.EpollEvent) *Conn {
+	c := l.conns.find(uint32(ev.Fd), uint32(ev.Pad))
+	if c == nil || !c.has(fKnown) { // the second: of an earlier connection of the socket
+		return nil
+	}
+	return c
+}
+
+func (e *epoll) serveEvents(l *Loop, events []unix.EpollEvent) {
+	for i := range events {
+		ev := &events[i]
 		if ev.Pad == 0 {
 			if ev.Fd > 0 && int(ev.Fd) <= len(e.listeners) {
 				if a := e.listeners[ev.Fd-1]; a != nil {
@@ -97,8 +127,8 @@ func (e *epoll) dispatch(l *Loop) {
 			}
 			continue
 		}
-		c := l.conns.find(uint32(ev.Fd), uint32(ev.Pad))
-		if c == nil || !c.has(fKnown) { // the second: of an earlier connection of the socket
+		c := findConn(l, ev)
+		if c == nil {
 			continue
 		}
 		var s flags
@@ -118,7 +148,6 @@ func (e *epoll) dispatch(l *Loop) {
 		}
 		c.signal(s)
 	}
-	e.n = 0
 }
 
 // wake makes wait return. The counter of the eventfd is never read: each write is an edge.

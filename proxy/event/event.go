@@ -39,10 +39,14 @@ const BufferBytes = 16 << 10
 
 // Options of a group. The zero value of a field means its default.
 type Options struct {
-	// Loops is the number of event loops. Default: GOMAXPROCS.
+	// Loops is the number of event loops. Default: GOMAXPROCS. With fewer than that, waiting is cheaper; see yield.go.
 	Loops int
 	// Portable takes goroutines in place of epoll. It has no effect where there is no epoll.
 	Portable bool
+	// NoRing turns io_uring off. Otherwise the loops use it where the host allows that.
+	NoRing bool
+	// MinBatch is the smallest number of calls that go through io_uring together. Default 2.
+	MinBatch int
 	// Handshakes is how many TLS handshakes are worked on at once over all loops, in the server's role and as many in the client's. More wait in
 	// order for as long as their deadline, without a goroutine. Default 1024.
 	Handshakes int
@@ -57,6 +61,9 @@ type Options struct {
 func (o Options) withDefaults() Options {
 	if o.Loops <= 0 {
 		o.Loops = runtime.GOMAXPROCS(0)
+	}
+	if o.MinBatch <= 0 {
+		o.MinBatch = 2
 	}
 	if o.Handshakes <= 0 {
 		o.Handshakes = 1024
@@ -106,6 +113,8 @@ type Stream interface {
 type Group struct {
 	opts    Options
 	loops   []*Loop
+	engine  Engine
+	crowded bool           // the loops can occupy all of the runtime's processors
 	servers slots          // of handshakes with those who were accepted
 	clients slots          // and with those who were dialled: neither can keep the other from connecting
 	joining sync.WaitGroup // loops, handshakes, goroutines of portable connections and listeners
@@ -118,7 +127,7 @@ type Group struct {
 // New starts the loops.
 func New(o Options) (*Group, error) {
 	o = o.withDefaults()
-	g := &Group{opts: o, listeners: map[*Listener]struct{}{}}
+	g := &Group{opts: o, listeners: map[*Listener]struct{}{}, crowded: o.Loops >= runtime.GOMAXPROCS(0)}
 	g.servers.init(o.Handshakes, quietTime)
 	g.clients.init(o.Handshakes, 0) // who dialled knows when to give up
 	for i := range o.Loops {
@@ -131,6 +140,7 @@ func New(o Options) (*Group, error) {
 		}
 		g.loops = append(g.loops, l)
 	}
+	g.chooseEngine()
 	for _, l := range g.loops {
 		g.joining.Go(l.run)
 	}

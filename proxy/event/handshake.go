@@ -50,6 +50,8 @@ func (c *Conn) StartTLS(config *tls.Config, server bool, deadline time.Time, don
 	if c.has(fClosed) {
 		return
 	}
+	c.sendQueued() // the handshake's goroutine uses the socket directly
+	c.keepAhead()
 	x := c.extra()
 	h := &handshake{conn: c, socket: c.socket(), config: config, server: server, done: done, unread: x.unread, slots: &c.loop.group.clients}
 	if server {

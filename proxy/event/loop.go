@@ -26,6 +26,7 @@ type Loop struct {
 	fresh  []*Conn // not yet known to epoll
 	youth  youth
 	spares spares
+	batch  batch
 	buffer [BufferBytes]byte
 	// records are TLS records that wait for others, and gathering is the connection that writes them; see records.go.
 	records   []byte
@@ -118,6 +119,7 @@ func (l *Loop) run() {
 	}
 	l.conns.each(func(c *Conn) { c.Close() })
 	l.dropSpares()
+	l.batch.close()
 	l.mu.Lock()
 	l.poll.close()
 	l.mu.Unlock()

@@ -1,15 +1,14 @@
 package event
 
-import (
-	"runtime"
-	"time"
-)
+import "time"
 
 // poller waits for a loop: with epoll, or without a kernel's help, when connections post their events.
 type poller struct {
 	ep    *epoll // nil: portable
 	kick  chan struct{}
 	timer *time.Timer
+
+	yielded time.Time // when the loop last called the scheduler
 }
 
 func newPoller(portable bool) (*poller, error) {
@@ -24,17 +23,8 @@ func newPoller(portable bool) (*poller, error) {
 
 // wait waits for events, for l.wake, or for d to pass; a negative d does not pass.
 func (p *poller) wait(l *Loop, d time.Duration) {
-	if d != 0 && p.ep != nil && p.ep.busy() {
-		// Under load there is more already. To look costs less than a wait, in which the scheduler takes the processor away.
-		if p.ep.wait(0); p.ep.n > 0 {
-			return
-		}
-		// Others first: a goroutine that is ready, a handshake for example, would have to wait until the scheduler's monitor finds this processor in a
-		// system call. What came meanwhile saves the wait altogether.
-		runtime.Gosched()
-		if p.ep.wait(0); p.ep.n > 0 {
-			return
-		}
+	if p.ep != nil && p.yield(l, d != 0) {
+		return
 	}
 	if d != 0 {
 		// A Post that comes before the store is seen by the load, one that comes after it finds the loop asleep.

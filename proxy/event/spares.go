@@ -56,6 +56,7 @@ func (s *spares) kind(remote, local netip.AddrPort) flags {
 // Retire closes a connection that was dialled, and may keep its socket for the next dial. It is for a peer that has closed and needs nothing more:
 // its kernel may get a reset in place of the end of our stream.
 func (c *Conn) Retire() {
+	c.sendQueued()
 	l, s, kind := c.loop, &c.loop.spares, c.flags>>kindShift
 	idle := c.x == nil && c.has(fEOF) && c.has(fKnown) && !c.has(fBroken|fFin|fConnecting|fFailed|fClosed)
 	// What the peer has not acknowledged would be lost with the connection; close(2) still sends it.

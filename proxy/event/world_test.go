@@ -11,6 +11,7 @@ import (
 	"math/big"
 	"net"
 	"net/netip"
+	"os"
 	"testing"
 	"time"
 
@@ -23,11 +24,11 @@ const patience = 20 * time.Second
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// onEach runs a test with both pollers.
+// onEach runs a test with each engine.
 func onEach(t *testing.T, f func(t *testing.T, g *Group), opts ...func(*Options)) {
-	for name, portable := range map[string]bool{"epoll": false, "portable": true} {
+	for name, o := range map[string]Options{EngineRing: {MinBatch: 1}, EngineEpoll: {NoRing: true}, EnginePortable: {Portable: true}} {
 		t.Run(name, func(t *testing.T) {
-			o := Options{Loops: 2, Portable: portable}
+			o.Loops = 2
 			for _, opt := range opts {
 				opt(&o)
 			}
@@ -36,8 +37,22 @@ func onEach(t *testing.T, f func(t *testing.T, g *Group), opts ...func(*Options)
 				t.Fatal(err)
 			}
 			t.Cleanup(g.Close)
+			if name == EngineRing {
+				NeedRing(t, g)
+			}
 			f(t, g)
 		})
+	}
+}
+
+// NeedRing skips a test on a host without io_uring, except in CI.
+func NeedRing(t *testing.T, g *Group) {
+	t.Helper()
+	if e := g.Engine(); e.Name != EngineRing {
+		if os.Getenv("CI") != "" {
+			t.Fatalf("no io_uring: %+v", e)
+		}
+		t.Skipf("no io_uring: %+v", e)
 	}
 }
 

@@ -19,6 +19,7 @@ func (c *Conn) Write(p []byte) error {
 }
 
 func (c *Conn) writeSocket(p []byte, more bool) error {
+	c.sendQueued()
 	switch {
 	case c.has(fClosed):
 		return net.ErrClosed
@@ -32,23 +33,16 @@ func (c *Conn) writeSocket(p []byte, more bool) error {
 	if c.has(fConnecting) && !c.has(fTried) && c.x == nil {
 		// On a near network the connection is often established when connect(2) returns, though it says EINPROGRESS.
 		c.flags |= fTried
-		n, err := c.socket().send(p, false)
-		switch {
-		case n > 0:
-			p = p[n:]
-			c.flags &^= fConnecting
-			c.flags |= fDueWrite
-			if len(p) == 0 {
-				c.flags |= fCanWrite
-			}
-			c.queue()
-		case err != nil && err != ErrAgain:
-			c.fail(err)
-			c.queue()
-			return nil
+		if !c.queueWrite(p) {
+			n, err := c.socket().send(p, false)
+			c.finishFirstSend(p, n, err)
 		}
+		return nil
 	}
 	if c.has(fCanWrite) && (c.x == nil || len(c.x.out) == 0) {
+		if !more && c.queueWrite(p) {
+			return nil
+		}
 		n, err := c.sendAll(p, more)
 		if err != nil {
 			return c.writeFailed(err)
@@ -59,6 +53,26 @@ func (c *Conn) writeSocket(p []byte, more bool) error {
 		c.hold(p)
 	}
 	return nil
+}
+
+// finishFirstSend takes in the result of a write that was tried while connecting.
+func (c *Conn) finishFirstSend(p []byte, n int, err error) {
+	switch {
+	case n > 0:
+		c.flags &^= fConnecting
+		c.flags |= fDueWrite
+		if n == len(p) {
+			c.flags |= fCanWrite
+		}
+		c.queue()
+	case err != nil && err != ErrAgain:
+		c.fail(err)
+		c.queue()
+		return
+	}
+	if n < len(p) {
+		c.hold(p[n:])
+	}
 }
 
 // sendAll sends until the socket takes no more.
@@ -128,6 +142,15 @@ func (c *Conn) finish() {
 
 // Held is how many bytes of Write have not been taken by the socket.
 func (c *Conn) Held() int {
+	c.sendQueued()
+	return c.heldBytes()
+}
+
+// Blocked reports whether a writer should wait for Writable. Unlike Held, it leaves a write in its batch, so false does
+// not mean that the socket has taken everything.
+func (c *Conn) Blocked() bool { return c.heldBytes() > 0 }
+
+func (c *Conn) heldBytes() int {
 	if c.x == nil {
 		return 0
 	}
@@ -180,6 +203,7 @@ func (c *Conn) CloseWrite() {
 
 func (c *Conn) closeWriteSocket() {
 	if !c.has(fFin | fClosed) {
+		c.sendQueued()
 		c.flags |= fFin
 		c.finish()
 	}
@@ -205,6 +229,7 @@ func (c *Conn) close(reset bool) {
 	if t, ok := c.top().(*tlsStream); ok && !reset && len(x.out) == 0 && x.err == nil && !c.has(fFin) {
 		t.notify()
 	}
+	c.sendQueued()
 	if reset {
 		c.socket().reset()
 	}
@@ -217,7 +242,9 @@ func (c *Conn) close(reset bool) {
 	if x != nil && x.handshake != nil && x.handshake.abandon(c.loop) {
 		return // its goroutine closes the socket
 	}
-	s.close()
+	if !c.queueClose() {
+		s.close()
+	}
 }
 
 func (c *Conn) top() Stream {

@@ -97,7 +97,7 @@ func (s *Session) Ready(c *event.Conn, ev event.Events) {
 func (s *Session) pump(direction int) {
 	from, to := s.ends[direction], s.ends[1-direction]
 	for left := turnBytes; s.phase < breaking && !s.ended[direction]; {
-		if !s.muted[direction] && to.Held() > 0 {
+		if !s.muted[direction] && to.Blocked() {
 			s.stalled(direction)
 			return // Writable comes back here
 		}

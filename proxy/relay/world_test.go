@@ -183,12 +183,17 @@ func (w *world) join(t testing.TB) *line {
 	return l
 }
 
-// onEach runs a test with both pollers, and with a device over TCP and over TLS.
+// onEach runs a test with each engine, and with a device over TCP and over TLS.
 func onEach(t *testing.T, f func(t *testing.T, w *world), opts ...option) {
-	for _, poller := range []string{"epoll", "portable"} {
+	for _, poller := range []string{event.EngineRing, event.EngineEpoll, event.EnginePortable} {
 		for _, kind := range []string{"tcp", "tls"} {
 			t.Run(fmt.Sprintf("%s/%s", poller, kind), func(t *testing.T) {
-				f(t, newWorld(t, poller == "portable", kind == "tls", opts...))
+				choose := func(_ *world, o *event.Options) { o.NoRing, o.MinBatch = poller != event.EngineRing, 1 }
+				w := newWorld(t, poller == event.EnginePortable, kind == "tls", append([]option{choose}, opts...)...)
+				if e := w.group.Engine(); e.Name != poller {
+					t.Skipf("this host offers %+v", e) // in CI, the tests of package event fail then
+				}
+				f(t, w)
 			})
 		}
 	}

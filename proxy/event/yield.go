@@ -1,0 +1,30 @@
+package event
+
+import (
+	"runtime"
+	"time"
+)
+
+// At partial load a loop waits thousands of times a second. The Go runtime's monitor takes the processor from a waiting
+// loop if no other processor is idle, or if the loop has not called the scheduler for 10 ms. That wakes another thread,
+// and the monitor then polls every 20 µs. So a gateway keeps a spare processor, and loops yield before the 10 ms end.
+const yieldEvery = 7 * time.Millisecond
+
+// yield lets other goroutines run when that is due. It reports whether it has found events, which saves the wait.
+func (p *poller) yield(l *Loop, idle bool) bool {
+	// One spare processor is too little for a storm of handshakes. They would wait for the monitor.
+	needed := idle && p.ep.busy() && (l.group.crowded || l.group.HandshakesInFlight() > 0)
+	if needed && p.findEvents() {
+		return true
+	}
+	if needed || p.ep.busy() && l.now.Sub(p.yielded) > yieldEvery {
+		p.yielded = l.now
+		runtime.Gosched()
+	}
+	return needed && p.findEvents()
+}
+
+func (p *poller) findEvents() bool {
+	p.ep.wait(0)
+	return p.ep.n > 0
+}
