@@ -43,6 +43,7 @@ type Options struct {
 	Release    string                // version of the binary
 	Listen     listen.Func           // supplies all listening sockets except those of gossip; nil: bind new ones
 	Brokers    []string              // "host:port" of the nodes of the cluster "default"; may be empty
+	Loops      int                   // event loops for devices; 0: GOMAXPROCS
 }
 
 // Node is one gateway.
@@ -181,6 +182,7 @@ func New(c Config, o Options) (*Node, error) {
 		},
 		Registry:   n.registry,
 		Ledger:     n.ledger,
+		Loops:      o.Loops,
 		Elsewhere:  n.webhook.Elsewhere(),
 		Listen:     o.Listen,
 		Everywhere: func(ctx context.Context) { _, _ = n.peer.WaitAll(ctx, n.tables.Index()) }, // a gateway that lags is not waited for again
@@ -208,7 +210,7 @@ func New(c Config, o Options) (*Node, error) {
 	})
 	n.api, err = api.New(api.Options{
 		Applications: &n.applications,
-		Config:       c.API, Tables: n.tables, Proposer: n.peer, Gateways: gateways{n.tables, n.peer.Status, n.ready, n.fleet.NodeFailures, o.Release, n.gateway.Sessions}, Router: router{n.gateway, n.tables},
+		Config:       c.API, Tables: n.tables, Proposer: n.peer, Gateways: gateways{n.tables, n.peer.Status, n.ready, n.fleet.NodeFailures, o.Release, n.gateway.Sessions, n.gateway.Engine}, Router: router{n.gateway, n.tables},
 		Commander: n.commands, Sessions: n.fleet, Drainer: n.fleet, Freshness: n.peer, NodeFailures: n.fleet, Alarms: n.fleet, Certificates: n.fleet, Connections: n.fleet, Events: n.fleet, Series: n.fleet, Snapshots: snapshots{n.peer}, Remover: n.peer, CheckIdentity: checkIdentity, Ready: n.ready,
 		Logger: part("api"), Audit: o.Logger.With("part", "audit"), Registerer: o.Registerer, Gatherer: o.Gatherer, Listen: o.Listen,
 		Adopter:        n.newAdopter(),

@@ -4,6 +4,7 @@ import (
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/peer"
+	"github.com/turnout-mqtt/turnout/proxy/event"
 )
 
 // gateways tells the admin API what this gateway knows about itself and the others. It implements api.Gateways.
@@ -14,6 +15,7 @@ type gateways struct {
 	failures func() []client.NodeFailure
 	release  string
 	sessions func() int // of this gateway
+	engine   func() event.Engine
 }
 
 // ListGateways implements api.Gateways.
@@ -74,6 +76,8 @@ func (g gateways) Status() client.Status {
 	for _, a := range s.Alarms {
 		out.Alarms = append(out.Alarms, client.Alarm{Name: a.Name, Text: a.Text, Remedy: a.Remedy()})
 	}
+	engine := g.engine()
+	out.IO, out.IOReason = engine.Name, engine.Reason
 	if s.Disk.Size > 0 {
 		out.Disk = &client.DiskUse{FreeBytes: s.Disk.Free, SizeBytes: s.Disk.Size}
 	}

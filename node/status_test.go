@@ -9,6 +9,7 @@ import (
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/peer"
+	"github.com/turnout-mqtt/turnout/proxy/event"
 )
 
 func TestStatus(t *testing.T) {
@@ -37,6 +38,7 @@ func TestStatus(t *testing.T) {
 	g := gateways{
 		tables: tables, status: func() peer.Status { return s }, notReady: func() []string { return notReady },
 		failures: func() []client.NodeFailure { return failures }, release: "1.2.3", sessions: func() int { return 5 },
+		engine: func() event.Engine { return event.Engine{Name: event.EngineEpoll, Reason: "forbidden"} },
 	}
 
 	list := []client.Gateway{
@@ -56,7 +58,7 @@ func TestStatus(t *testing.T) {
 	want := client.Status{
 		ID: "gw-a", Name: "gateway-a", Leader: "gw-a", State: "leader", Index: sum.Index, Checksum: sum.String(), Release: "1.2.3",
 		Raft:     client.RaftStatus{State: "leader", Term: 3, CommitIndex: 9, AppliedIndex: 8, Voters: 1, Nonvoters: 1},
-		Features: 0, Sessions: 5,
+		Features: 0, Sessions: 5, IO: "epoll", IOReason: "forbidden",
 	}
 	if diff := cmp.Diff(want, g.Status()); diff != "" || len(want.Checksum) != 16 {
 		t.Error(diff)

@@ -47,6 +47,8 @@ type Config struct {
 	// DeferAccept leaves a connection in the kernel until its first bytes come (TCP_DEFER_ACCEPT, Linux only). Silent connections then cost the
 	// gateway nothing, last about a second longer, and are not counted when they end without a byte.
 	DeferAccept bool `yaml:"defer_accept"`
+	// IOUring batches reads and writes through io_uring where the host allows that.
+	IOUring bool `yaml:"io_uring"`
 	// UserTimeout is how long sent bytes and keepalive probes may stay unacknowledged on either side of a session (TCP_USER_TIMEOUT, RFC 5482; Linux
 	// only).
 	UserTimeout time.Duration `yaml:"tcp_user_timeout"`
@@ -125,6 +127,7 @@ func DefaultConfig() Config {
 		ConnackTimeout:  5 * time.Second,
 		TLSHandshakes:   1024,
 		DeferAccept:     true,
+		IOUring:         true,
 		UserTimeout:     2 * time.Minute,
 		Takeover:        true,
 

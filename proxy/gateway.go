@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,6 +53,7 @@ type Options struct {
 	Registerer prometheus.Registerer // nil: metrics are not registered
 	Now        func() time.Time      // clock for cool-downs, retries and names; nil: time.Now
 	Listen     listen.Func           // nil: bind new sockets
+	Loops      int                   // event loops; 0: GOMAXPROCS
 }
 
 // Gateway is the data plane of one process.
@@ -86,6 +88,7 @@ type Gateway struct {
 	notes       noteQueue
 	elsewhere   func([]Begun) // may be nil
 	events      *event.Group
+	engine      atomic.Value // the event.Engine of events
 	loops       []*loopState
 	lingerTime  time.Duration // constant lingerTime, but for tests
 	rules       *relay.Rules  // for sessions; nil: relay.DefaultRules
@@ -142,7 +145,7 @@ func New(cfg Config, o Options) (*Gateway, error) {
 	g := &Gateway{
 		cfg: cfg, listen: o.Listen, log: o.Logger, tables: o.Tables, mayPlace: o.MayPlace, caughtUp: o.CaughtUp, metrics: m, health: health.NewTracker(o.Now),
 		bindings: newBindingWriter(o.Proposer, o.Logger, m.bindings), ruleBinds: newRuleBindingWriter(o.Proposer, o.Logger, m.bindings),
-		lingerTime: lingerTime, retries: budget.NewRetries(o.Now), traffic: &trafficCounters{loops: runtime.GOMAXPROCS(0)},
+		lingerTime: lingerTime, retries: budget.NewRetries(o.Now), traffic: &trafficCounters{loops: cmp.Or(o.Loops, runtime.GOMAXPROCS(0))},
 		descriptors: descriptors(), begun: make(chan []Begun, begunQueued), elsewhere: o.Elsewhere,
 		notes: noteQueue{batches: make(chan []connlog.Entry, notesQueued), tell: o.Notes},
 	}
@@ -193,11 +196,13 @@ func (g *Gateway) Open(ctx context.Context) error {
 	}
 	events, err := event.New(event.Options{
 		Loops: g.traffic.loops, Portable: g.portable, Handshakes: g.cfg.TLSHandshakes, UserTimeout: g.cfg.UserTimeout, Logger: g.log,
+		NoRing: !g.cfg.IOUring,
 	})
 	if err != nil {
 		return fmt.Errorf("start event loops: %w", err)
 	}
 	g.events = events
+	g.engine.Store(events.Engine())
 	for _, loop := range events.Loops() {
 		g.loops = append(g.loops, newLoopState(g, loop))
 	}
@@ -246,6 +251,12 @@ func (g *Gateway) viewChanged() func(*route.View) {
 			known[c.Name] = c.ID
 		}
 	}
+}
+
+// Engine tells how the event loops read and write. It is zero before Open.
+func (g *Gateway) Engine() event.Engine {
+	e, _ := g.engine.Load().(event.Engine)
+	return e
 }
 
 // Addrs returns the addresses of the open listeners, by name.

@@ -380,6 +380,9 @@ type Status struct {
 
 	NodeFailures []NodeFailure `json:"node_failures,omitempty" nullable:"false" doc:"Broker nodes that this gateway could not use for the last device that it sent there"`
 	Sessions     int           `json:"sessions" doc:"Devices that are connected through this gateway"`
+
+	IO       string `json:"io,omitempty" doc:"How the gateway reads and writes the sockets of devices: io_uring, epoll or portable"`
+	IOReason string `json:"io_reason,omitempty" doc:"Why it uses epoll instead of io_uring"`
 }
 
 // DiskUse is the room on a file system.

@@ -16,6 +16,7 @@ import (
 	"context"
 	"os"
 	"os/signal"
+	"runtime"
 	"syscall"
 )
 
@@ -28,7 +29,9 @@ func main() {
 		environ: os.Environ(),
 		release: releaseOf(release),
 		signals: notify,
+		loops:   runtime.GOMAXPROCS(0),
 	}
+	runtime.GOMAXPROCS(a.loops + 1) // a spare processor makes waiting cheap for the loops; see proxy/event/yield.go
 	os.Exit(a.main(context.Background(), os.Args[1:]))
 }
 

@@ -138,7 +138,7 @@ func (a *app) serve(ctx context.Context, cfg node.Config, brokers []string) erro
 		return err
 	}
 	n, err := node.New(cfg, node.Options{
-		Logger: log, Registerer: registry, Gatherer: registry, Release: a.release, Brokers: brokers,
+		Logger: log, Registerer: registry, Gatherer: registry, Release: a.release, Brokers: brokers, Loops: a.loops,
 	})
 	if err != nil {
 		return err

@@ -38,7 +38,7 @@ func (a *app) statusCommand() *cobra.Command {
 			{"last contact", lastContact(s.Raft.LastContactSeconds)}, {"commit index", number(s.Raft.CommitIndex)}, {"applied index", number(s.Raft.AppliedIndex)},
 			{"tables", fmt.Sprintf("index %d, checksum %s", s.Index, s.Checksum)}, {"halted", s.Halted},
 			{"clusters", number(s.Clusters)}, {"devices", number(s.Devices)}, {"sessions", counted(s.Sessions, "device") + " connected here"}, {"features", fmt.Sprintf("level %d", s.Features)}, {"disk", diskUse(s.Disk)},
-			{"ready", readiness(s.NotReady)},
+			{"socket I/O", describeIO(s.IO, s.IOReason)}, {"ready", readiness(s.NotReady)},
 		}
 		if s.Provisional {
 			fields = append(fields, field{"provisional", "the tables may be out of date, because no leader has answered since the start"})
@@ -76,6 +76,13 @@ func lastContact(seconds float64) string {
 		return "never"
 	}
 	return fmt.Sprintf("%.3g s ago", seconds)
+}
+
+func describeIO(engine, reason string) string {
+	if reason == "" {
+		return engine
+	}
+	return engine + " (" + reason + ")"
 }
 
 // readiness is whether the gateway should get devices.

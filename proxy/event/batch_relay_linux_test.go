@@ -177,10 +177,9 @@ func disturbBatches(r *rand.Rand, byFD map[int32]*peer, seen map[string]int) eve
 		for _, c := range calls {
 			// A read gets the error only if no bytes come before it.
 			if p := byFD[c.FD]; p.resetAt == c.Op && r.IntN(3) == 0 {
-				if c.Op == uring.Recv && r.IntN(2) == 0 {
+				if p.reset(); c.Op == uring.Recv && r.IntN(2) == 0 {
 					_, _ = unix.Read(int(c.FD), make([]byte, 128<<10))
 				}
-				p.reset()
 			}
 		}
 		if r.IntN(8) == 0 {
