@@ -9,9 +9,8 @@ import (
 
 // connectRouter builds the router for the messages of applications.
 func (n *Node) connectRouter(strays *locate.Strays) {
-	n.gateway.SessionTable().NoteAdopted = strays.NoteSession
 	n.router = locate.NewRouter(locate.Options{
-		Tables: n.tables, Strays: strays, Network: n.peer, Explain: n.gateway.Explain,
+		Tables: n.tables, Strays: strays, Network: excusingNetwork{n.peer, &n.transit.Leases}, Explain: n.gateway.Explain,
 		LocateAt: locate.NewBatcher(n.fleet.LocateAt).LocateAt,
 		Fence:    n.fence,
 	})
@@ -52,5 +51,7 @@ func (n *Node) startApplicationDuties(ctx context.Context) {
 
 func (n *Node) runRouter(ctx context.Context) {
 	defer n.router.Close()
-	n.router.Strays.Run(ctx, n.gateway.SessionTable())
+	if n.awaitParts(ctx) == nil { // a filter must cover all sessions of the gateway
+		n.router.Strays.Run(ctx, n.gateway.SessionTable())
+	}
 }

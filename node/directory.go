@@ -15,7 +15,8 @@ func (n *Node) startDirectory(ctx context.Context) {
 	o := directory.Options{
 		Self: n.peer.ID(), Name: n.config.Name, Tables: n.tables, Sessions: n.gateway.SessionTable(), Network: n.peer,
 		Takeover: n.config.Takeover, OfflineAfter: n.config.Webhook.OfflineAfter, DataDir: n.config.DataDir,
-		Logger: n.log.With("part", "directory"),
+		Logger:  n.log.With("part", "directory"),
+		Excuses: n.transit.Excuses, Receiver: n.config.Webhook.URL, AdoptInactive: n.webhook.AdoptDepartures,
 		Activated: func() {
 			n.webhook.UseDirectory(n.directory.Adopt)
 			endMixedFleet()
@@ -26,6 +27,7 @@ func (n *Node) startDirectory(ctx context.Context) {
 	}
 	n.webhook.Open()
 	n.directory.Open(o)
+	n.wg.Go(func() { n.transit.Follow(ctx) })
 	n.wg.Go(func() {
 		var running sync.WaitGroup
 		defer running.Wait()
@@ -33,6 +35,7 @@ func (n *Node) startDirectory(ctx context.Context) {
 		running.Go(func() { n.webhook.Run(sending) })
 		if n.config.Takeover {
 			running.Go(func() { n.takeover.Run(mixedFleet) })
+			running.Go(func() { n.repeatTakeovers(mixedFleet) })
 		}
 		n.directory.Run(ctx)
 		stopSending()

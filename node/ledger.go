@@ -1,6 +1,8 @@
 package node
 
 import (
+	"context"
+
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/ledger"
 	"github.com/turnout-mqtt/turnout/node/retained"
@@ -14,6 +16,12 @@ func (n *Node) buildLedger(o Options) {
 		Tables: n.tables, Peer: n.peer, Retained: n.retained, Lister: n.commander.SubscriptionLister,
 		Connected: n.hasSessionAt, Logger: o.Logger.With("part", "carry"), Registerer: o.Registerer,
 	})
+}
+
+func (n *Node) followRestores(ctx context.Context) {
+	if n.awaitParts(ctx) == nil {
+		n.ledger.FollowRestores(ctx, n.listConnections)
+	}
 }
 
 func (n *Node) hasSessionAt(key fsm.DeviceKey, at fsm.Place) bool {

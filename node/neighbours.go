@@ -12,9 +12,10 @@ import (
 
 // neighbours tells the webhook about the other gateways. It implements webhook.Fleet.
 type neighbours struct {
-	tables *fsm.Tables
-	status func() peer.Status
-	fleet  *fleet.Fleet
+	tables  *fsm.Tables
+	status  func() peer.Status
+	fleet   *fleet.Fleet
+	excuses func(fsm.GatewayID) bool // the gateway is handing over
 }
 
 // Gateways implements webhook.Fleet. A gateway that sees less than half of the others run may be the one that is cut off.
@@ -26,10 +27,13 @@ func (n neighbours) Gateways() (list []webhook.Neighbour, ok bool) {
 	}
 	running := 0
 	for _, g := range n.tables.Topology().Gateways { // sorted by id
-		if alive[g.ID] {
+		if alive[g.ID] = alive[g.ID] || n.excuses(g.ID); alive[g.ID] {
 			running++
 		}
 		list = append(list, webhook.Neighbour{ID: string(g.ID), Name: g.Name, Alive: alive[g.ID]})
+	}
+	if n.excuses(s.ID) { // gossip has only just started again
+		return list, running == len(list)
 	}
 	return list, 2*running >= len(list)
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/registry"
 	"github.com/turnout-mqtt/turnout/node/retained"
+	"github.com/turnout-mqtt/turnout/node/transit"
 	"github.com/turnout-mqtt/turnout/node/upstream"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 	"github.com/turnout-mqtt/turnout/node/webhook"
@@ -78,6 +79,8 @@ type Node struct {
 	look      time.Duration // between two looks at the files
 
 	applications applications.Overview
+	transit      transit.Transit
+	resumed      chan struct{} // signalled after a failed upgrade
 
 	duties context.CancelFunc // ends the leader duties; nil before Open
 	wg     sync.WaitGroup     // of the duties
@@ -117,6 +120,7 @@ func New(c Config, o Options) (*Node, error) {
 	calls[command.KeeperCall] = keeper.Answer
 	n.fence = ledger.NewFence(n.tables)
 	calls[ledger.CallName] = n.fence.Answer
+	calls[transit.LeaseCall] = n.transit.Answer
 	var err error
 	if n.identity, err = newIdentityAlarm(o.Registerer); err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
@@ -161,7 +165,8 @@ func New(c Config, o Options) (*Node, error) {
 		Alarm:       func(text string) { n.peer.SetAlarm(peer.AlarmWebhook, text) },
 		DataDir:     c.DataDir,
 		Pass:        func(ctx context.Context, list []byte) error { return n.fleet.PassDepartures(ctx, n.peer.ID(), list) },
-		SayFarewell: func(ctx context.Context) { n.fleet.SayFarewell(ctx, n.peer.ID()) }, Fleet: neighbours{n.tables, n.peer.Status, n.fleet},
+		SayFarewell: func(ctx context.Context) { n.fleet.SayFarewell(ctx, n.peer.ID()) },
+		Fleet:       neighbours{n.tables, n.peer.Status, n.fleet, n.transit.Excuses}, Recheck: n.takeover.Repeat,
 	}); err != nil {
 		return nil, err
 	}
@@ -204,6 +209,7 @@ func New(c Config, o Options) (*Node, error) {
 		Probe: n.gateway.ProbeNode,
 	})
 	n.connectOverview()
+	n.connectTransit(keeper)
 	n.commands = command.New(command.Options{
 		Tables: n.tables, Channels: n.commander, Keeper: keeper, Network: n.peer, Locate: n.fleet.LocateMany,
 		Explain: n.gateway.Explain, Fence: n.fence,
@@ -250,7 +256,7 @@ func (n *Node) Open(ctx context.Context) error {
 	}
 	n.serving.Store(true)
 	n.wg.Go(func() { n.fleet.RememberSeries(duties, newFigures(n.gateway.Figures, n.tables.Index).sample) })
-	n.wg.Go(func() { n.ledger.FollowRestores(duties, n.listConnections) })
+	n.wg.Go(func() { n.followRestores(duties) })
 	n.wg.Go(func() { n.watchIdentity(duties) })
 	n.wg.Go(func() { followLoads(duties, n.tables, n.fleet.ClusterSessions, n.gateway.SetClusterLoads) })
 	n.wg.Go(func() { n.fleet.RunEvents(duties) })
@@ -267,7 +273,7 @@ func (n *Node) Open(ctx context.Context) error {
 	n.wg.Go(func() { n.gateway.Monitor().Run(duties) })
 	judge := &outage.Judge{
 		Tables: n.tables, Propose: n.peer.Propose, AskSelf: n.gateway.Monitor().Answer, AskAll: n.fleet.GatherEvidence,
-		SetAlarm: n.peer.SetAlarm, Logger: n.log.With("part", "outage"),
+		SetAlarm: n.peer.SetAlarm, Logger: n.log.With("part", "outage"), Upgrading: n.isAnyGatewayUpgrading,
 	}
 	n.wg.Go(func() { n.peer.RunWhileLeader(duties, judge.Lead) })
 	s := &standbys{tables: n.tables, proposer: n.peer, pulses: n.fleet.Pulses, alarm: func(text string) { n.peer.SetAlarm(peer.AlarmStandby, text) }, log: n.log.With("part", "standby")}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/peer/wire"
+	"github.com/turnout-mqtt/turnout/node/transit"
 )
 
 // KeeperCall is the name under which other gateways reach [Keeper.Answer].
@@ -61,6 +62,9 @@ type keeperAnswer struct {
 type Keeper struct {
 	capacity int
 
+	forwarding  sync.RWMutex  // guards predecessor, and is held during its calls; taken before mu
+	predecessor *transit.Link // nil unless the old process of an upgrade has the IDs
+
 	mu          sync.Mutex    // guards the generations and their content
 	generations []*generation // the oldest first
 }
@@ -88,11 +92,7 @@ func (k *Keeper) Answer(_ context.Context, body []byte) ([]byte, error) {
 	if wire.Unmarshal(body, &requests) != nil {
 		return nil, fsm.NewError(fsm.CodeInvalid, "", "the request cannot be decoded")
 	}
-	answers := make([]keeperAnswer, len(requests))
-	for i, r := range requests {
-		answers[i] = k.applyRequest(r)
-	}
-	return wire.Marshal(answers)
+	return wire.Marshal(k.answerRequests(requests))
 }
 
 func (k *Keeper) applyRequest(r keeperRequest) keeperAnswer {
@@ -143,9 +143,13 @@ func (k *Keeper) openGeneration() *generation {
 	if n := len(k.generations); n > 0 && time.Since(k.generations[n-1].begun) < generationTime {
 		return k.generations[n-1]
 	}
-	g := &generation{begun: time.Now(), entries: map[[2]uint64]entry{}, results: map[string]*string{}}
+	return k.addGeneration(0)
+}
+
+func (k *Keeper) addGeneration(age time.Duration) *generation {
+	g := &generation{begun: time.Now().Add(-age), entries: map[[2]uint64]entry{}, results: map[string]*string{}}
 	k.generations = append(k.generations, g)
-	time.AfterFunc(generationTime+retention, k.dropOldest)
+	time.AfterFunc(generationTime+retention-age, k.dropOldest)
 	return g
 }
 

@@ -33,7 +33,7 @@ func (c *idClaims) askKeeper(id fsm.GatewayID, r keeperRequest) <-chan keeperAns
 		return c.findLink(id).requests.submit(r, requestWeight+len(r.Result))
 	}
 	answer := make(chan keeperAnswer, 1)
-	answer <- c.local.applyRequest(r)
+	answer <- c.local.answerRequests([]keeperRequest{r})[0]
 	return answer
 }
 

@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"math/rand/v2"
@@ -44,10 +45,15 @@ type Options struct {
 	Logger   *slog.Logger
 	// Activated is called once, when the directory starts to work. It may be nil.
 	Activated func()
+	// Excuses reports whether a gateway, which may be this one, is handing over to a new process or has just done so.
+	Excuses func(fsm.GatewayID) bool
 
 	Reporter     Reporter // nil: presence is not reported, and the following fields are not used
 	OfflineAfter time.Duration
 	DataDir      string
+	Receiver     string // where the Reporter delivers; only compared with that of a predecessor
+	// AdoptInactive takes the departures of an upgrade while the directory does not work.
+	AdoptInactive func([]Departure)
 }
 
 // Directory is this gateway's part of the session directory.
@@ -60,6 +66,10 @@ type Directory struct {
 	crashed   bool            // the last process did not stop in order
 	life      context.Context // of accepted streams
 	end       context.CancelFunc
+
+	opened    time.Time
+	inherited identity                 // zero unless this process is a successor
+	arrivals  atomic.Pointer[arrivals] // nil unless an old process needs them
 }
 
 // New returns a Directory that answers other gateways, and knows nothing before [Directory.Open].
@@ -80,11 +90,12 @@ func New() *Directory {
 // Open sets the options, and starts to watch sessions if the feature level allows it. Call it before devices connect.
 // Run and Leave must follow.
 func (d *Directory) Open(o Options) {
-	d.options = o
+	d.options, d.opened = o, time.Now()
 	if o.Reporter != nil {
 		d.publisher.presence = &presence{
-			Options: &d.options, streams: d.publisher.streams, started: time.Now(),
+			Options: &d.options, streams: d.publisher.streams, started: cmp.Or(d.inherited.Started, d.opened),
 			quiet:      map[*session.Session]struct{}{},
+			announced:  map[session.Moment]bool{},
 			departures: departures{byDevice: map[uint64][]*departure{}},
 		}
 	}
@@ -97,7 +108,7 @@ func (d *Directory) Calls() map[string]Call {
 		callPing:     answerWith(func(struct{}) uint64 { return d.publisher.epoch }),
 		callHolders:  answerWith(d.partition.listHolders),
 		callLoss:     answerWith(d.partition.describeLoss),
-		callAdopt:    answerWith(d.Adopt),
+		callAdopt:    answerWith(d.answerAdopt),
 		callFarewell: answerWith(d.answerFarewell),
 	}
 }
@@ -111,10 +122,10 @@ func (d *Directory) ServeStream(from fsm.GatewayID, conn net.Conn) {
 func (d *Directory) Active() bool { return d.active.Load() }
 
 func (d *Directory) activateIfAllowed() {
-	if d.options.Tables.Topology().Features < fsm.FeaturesFourth {
+	if d.options.Tables.Topology().Features < fsm.FeaturesFourth || d.publisher.handOver.link.InOld() {
 		return
 	}
-	if p := d.publisher.presence; p != nil {
+	if p := d.publisher.presence; p != nil && (!d.inherited.Active || d.inherited.Started.IsZero()) {
 		d.crashed = p.loadState()
 	}
 	d.options.Sessions.Watch(d.publisher.watchSession)
@@ -126,12 +137,13 @@ func (d *Directory) activateIfAllowed() {
 
 // Run waits for the feature level, and keeps the directory until ctx ends. Nothing is reported after it has returned.
 func (d *Directory) Run(ctx context.Context) {
-	for !d.Active() && pause(ctx, tickPause) {
-		d.activateIfAllowed()
-	}
 	var running sync.WaitGroup
+	if a := d.arrivals.Load(); a != nil {
+		running.Go(func() { d.sendArrivals(ctx, a) })
+	}
+	d.awaitFeatureLevel(ctx)
 	if p := d.publisher.presence; p != nil {
-		losses := lossReporter{&d.options, d.partition, d.crashed, map[fsm.GatewayID]uint64{}}
+		losses := lossReporter{&d.options, d.partition, d.crashed}
 		running.Go(func() { losses.run(ctx, p.started) })
 	}
 	if d.Active() {
@@ -140,6 +152,22 @@ func (d *Directory) Run(ctx context.Context) {
 	d.end()
 	running.Wait()
 	d.publisher.handleInputs(true)
+}
+
+// awaitFeatureLevel meanwhile does the work of upgrades, which need no other gateway's directory.
+func (d *Directory) awaitFeatureLevel(ctx context.Context) {
+	for p := d.publisher; !d.Active(); d.activateIfAllowed() {
+		select {
+		case <-ctx.Done():
+			return
+		case <-p.inbox.wake:
+			p.handleInputs(false)
+		case <-time.After(tickPause):
+			if pr := p.presence; pr != nil && !pr.repeatAt.IsZero() && !p.handOver.link.Split() {
+				pr.advance(time.Now())
+			}
+		}
+	}
 }
 
 // Adopt reports these devices offline unless they come back. It returns false if this gateway cannot do that.

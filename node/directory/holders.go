@@ -27,6 +27,7 @@ type holder struct {
 	needsReset bool           // kindReset waits for its connection
 	released   bool           // its entries were removed, and it has not connected since
 	loss       loss           // what happened then
+	reported   uint64         // the epoch that this gateway reported as lost; 0: none
 }
 
 func (h *holder) notify(k kind, r record) {
@@ -181,24 +182,30 @@ func (p *partition) releaseHolder(h *holder, reason string) {
 		return
 	}
 	h.released, h.loss = true, loss{Epoch: h.epoch}
-	if p.Reporter != nil {
+	var all bool
+	if h.loss.Devices, all = p.adoptEntries(h, reason, nil); all && p.Reporter != nil {
 		h.loss.View = h.synced
 	}
-	if h.entries == 0 {
-		return
+}
+
+// adoptEntries turns the entries of a holder into departures of this gateway, except those of one snapshot. It returns
+// how many devices were connected, and whether all will be reported.
+func (p *partition) adoptEntries(h *holder, reason string, except *snapshot) (connected int, all bool) {
+	if all = true; h.entries == 0 {
+		return 0, true
 	}
 	var orphans []Departure
 	topo, now := p.Tables.Topology(), time.Now().UnixMilli()
 	p.removeEntries(func(e *entry) bool {
-		if e.from.holder != h {
+		if e.from.holder != h || e.from == except {
 			return false
 		}
 		if e.names == "" || p.Reporter == nil {
-			h.loss.View = 0 // nobody reports this device
+			all = false
 			return true
 		}
 		if !e.has(flagEnded) {
-			h.loss.Devices++
+			connected++
 		}
 		d := newDeparture(topo, &e.record, h.id, h.name)
 		d.At, d.Reason, d.Repeated = now, reason, true // only the holder knew whether it was repeated
@@ -206,4 +213,5 @@ func (p *partition) releaseHolder(h *holder, reason string) {
 		return true
 	})
 	p.adopt(orphans)
+	return connected, all
 }

@@ -38,6 +38,15 @@ func (p *partition) markDeclared(id fsm.GatewayID) {
 	}
 }
 
+func (p *partition) swapReported(id fsm.GatewayID, epoch uint64) (before uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if h := p.holders[id]; h != nil {
+		before, h.reported = h.reported, epoch
+	}
+	return before
+}
+
 // requestResets has the gateways repeat their sessions and send a reset event. The lost one may have been the last to
 // know of devices that came from them.
 func (p *partition) requestResets(lost fsm.GatewayID) {
@@ -68,8 +77,7 @@ func (p *partition) readSettled() (*view, map[fsm.GatewayID]uint64) {
 type lossReporter struct {
 	*Options
 	partition *partition
-	crashed   bool                     // the last process of this gateway did not stop in order
-	reported  map[fsm.GatewayID]uint64 // epochs that this gateway reported as lost
+	crashed   bool // the last process of this gateway did not stop in order
 }
 
 func (l *lossReporter) run(ctx context.Context, started time.Time) {
@@ -81,11 +89,10 @@ func (l *lossReporter) run(ctx context.Context, started time.Time) {
 		}
 		ownCrash = ownCrash && !l.reportLoss(ctx, v, l.Self, started)
 		for id, epoch := range epochs {
-			if l.reported[id] == epoch {
+			if l.partition.swapReported(id, 0) == epoch {
 				l.Logger.Warn("a gateway that seemed to be gone was only cut off", "gateway", id)
 				l.Reporter.ReportGateway(l.newEvent(GatewayBack, id, time.Now()))
 			}
-			delete(l.reported, id)
 		}
 		for _, id := range v.absent {
 			next, _ := slices.BinarySearch(v.ids, id)
@@ -119,7 +126,7 @@ func (l *lossReporter) reportLoss(ctx context.Context, v *view, lost fsm.Gateway
 		l.Logger.Warn("a gateway was lost", "gateway", lost, "name", e.Name, "devices", sum.Devices,
 			"all_known", e.Devices != nil)
 		l.Reporter.ReportGateway(e)
-		l.reported[lost] = sum.Epoch
+		l.partition.swapReported(lost, sum.Epoch)
 		if e.Devices == nil {
 			l.resetAfterLoss(e)
 		}

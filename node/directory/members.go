@@ -63,6 +63,7 @@ type member struct {
 	suspected bool   // commands do not wait for it until it answers a ping
 	silent    bool   // the last ping failed
 	stopped   uint64 // the epoch that said farewell; 0: none, or a later one runs
+	absent    bool   // it is not in the view
 	pinging   bool
 	pinged    time.Time
 }
@@ -106,10 +107,11 @@ func (ms *members) refreshView(ctx context.Context, running *sync.WaitGroup) *vi
 			m.pinging, m.pinged = true, time.Now()
 			running.Go(func() { ms.pingGateway(ctx, id) })
 		}
+		m.absent = m.stopped != 0 || m.silent && !gossiped && (m.absent || !ms.isUpgrading(id))
 		switch {
 		case m.stopped != 0:
 			absent = append(absent, id)
-		case m.silent && !gossiped:
+		case m.absent:
 			absent, lost = append(absent, id), lost+1
 		default:
 			ids = append(ids, id)

@@ -58,6 +58,8 @@ func (p *partition) applyMessage(h *holder, out *outbox, m *message) {
 	switch m.kind {
 	case kindSnapshot:
 		h.latest, h.synced, h.stale, p.settled = &snapshot{h}, 0, h.entries, false
+	case kindOrphans:
+		p.adoptEntries(h, reasonLost, h.latest)
 	case kindSynced:
 		if h.stale > 0 {
 			p.removeEntries(func(e *entry) bool { return e.from.holder == h && e.from != h.latest })

@@ -23,6 +23,7 @@ type presence struct {
 	started    time.Time
 	departures departures
 	quiet      map[*session.Session]struct{} // live sessions without an online event of their own
+	announced  map[session.Moment]bool       // live sessions whose online event an owner had repeated
 	overflows  uint64                        // of the Reporter, as last seen
 	cutOff     bool                          // of the view, as last seen
 
@@ -33,9 +34,9 @@ type presence struct {
 	resetReason  string         // of the reset event that follows it; empty: none does
 }
 
-func (p *presence) describeSession(s *session.Session, reason string, at int64) Device {
-	d := describeDevice(p.Tables.Topology(), s.Key, s.ClientID(), &record{place: s.Place, tenant: s.Tenant})
-	d.Gateway, d.GatewayName, d.Reason, d.At = p.Self, p.Name, reason, at
+func (o *Options) describeSession(s *session.Session, reason string, at int64) Device {
+	d := describeDevice(o.Tables.Topology(), s.Key, s.ClientID(), &record{place: s.Place, tenant: s.Tenant})
+	d.Gateway, d.GatewayName, d.Reason, d.At = o.Self, o.Name, reason, at
 	return d
 }
 
@@ -54,6 +55,8 @@ func (p *presence) reportArrival(s *session.Session, r *record, at int64) bool {
 	}
 	// repeatOnline cannot find a session without flagTakeover if the device was elsewhere in between.
 	news := !returned || moved || !r.has(flagTakeover) && len(p.streams.view.ids) > 1
+	// During an upgrade, the owner may lack the records from which it would see that.
+	news = news || slices.ContainsFunc(p.streams.view.ids, p.Excuses)
 	if news {
 		p.reportOnline(s, at)
 	} else {
@@ -94,7 +97,7 @@ func (p *presence) awaitReturn(s *session.Session, r record, reason string, at i
 	}
 	r.flags |= flagEnded
 	notice := kindEnded
-	if r.begun < p.repeated {
+	if r.begun < p.repeated || p.announced[s.Begun] {
 		r.flags, notice = r.flags|flagRepeated, kindPut
 	}
 	p.departures.add(&departure{
@@ -216,6 +219,7 @@ func (p *presence) repeatOnline(r *record) {
 	now, topo := time.Now(), p.Tables.Topology()
 	s := p.Sessions.NewestOfHash(r.device, func(s *session.Session) bool { return !topo.Separates(s.Tenant, r.tenant) })
 	if s != nil && s.Connected() {
+		p.announced[s.Begun] = true
 		p.reportOnline(s, now.UnixMilli())
 	} else if !r.has(flagTakeover) { // the table does not file it under its hash
 		p.scheduleRepetition(now)

@@ -58,7 +58,7 @@ func (b *inbox) takeAll(last bool) []input {
 // goroutine handles changes and takes snapshots, so the end of a session never overtakes its record.
 type publisher struct {
 	*Options
-	epoch     uint64 // of this process, never 0
+	epoch     uint64 // of this process and its successors, never 0
 	members   *members
 	partition *partition
 	inbox     inbox
@@ -69,6 +69,7 @@ type publisher struct {
 	presence  *presence // nil without a Reporter
 	groups    map[groupKey]*group
 	clockSent time.Time
+	handOver  handOver
 }
 
 // group holds the sessions of one key that have no client identifier. Nothing tells them apart and there may be very
@@ -108,11 +109,12 @@ func (p *publisher) run(ctx context.Context) {
 		case <-tick.C:
 			p.handleInputs(false)
 			p.followMembers(ctx, &running)
-			if p.streams.sendSnapshots(p.eachRecord) && p.presence != nil {
+			whole := !p.handOver.link.Split()
+			if p.streams.sendSnapshots(p.eachRecord, whole) && p.presence != nil {
 				p.presence.announceQuiet()
 			}
 			p.sendClock()
-			if p.presence != nil {
+			if p.presence != nil && whole {
 				p.presence.advance(time.Now())
 			}
 			p.streams.flushUrgent()
@@ -124,6 +126,7 @@ func (p *publisher) run(ctx context.Context) {
 func (p *publisher) followMembers(ctx context.Context, running *sync.WaitGroup) {
 	v, ss := p.members.refreshView(ctx, running), p.streams
 	changed := v.hash != ss.view.hash
+	ss.repaired = ss.repaired || changed && len(ss.view.ids) > 0
 	ss.view = v
 	p.view.Store(v)
 	p.partition.setView(v)
@@ -188,6 +191,7 @@ func (p *publisher) endSession(in input) {
 	s := in.session
 	if p.presence != nil {
 		delete(p.presence.quiet, s)
+		defer delete(p.presence.announced, s.Begun)
 	}
 	r := p.trackSession(s)
 	if key := (groupKey{s.Key, s.Tenant.RuleHash()}); s.ClientID() == "" {
@@ -259,13 +263,15 @@ func (p *publisher) yieldSession(newer *record) {
 func (p *publisher) applyNotice(from fsm.GatewayID, m *message) {
 	switch m.kind {
 	case kindMissed:
-		p.presence.repeatAfterAbsence(time.Now())
+		p.whenWhole(func() { p.presence.repeatAfterAbsence(time.Now()) })
 	case kindReset:
-		p.presence.scheduleReset(reasonLost)
+		p.whenWhole(func() { p.presence.scheduleReset(reasonLost) })
 	case kindAnnounce:
-		p.presence.repeatOnline(&m.record)
+		p.whenWhole(func() { p.presence.repeatOnline(&m.record) })
 	case kindGone, kindSuperseded, kindOlder, kindUnknown:
-		p.presence.applyVerdict(from, m)
+		if !p.handOver.link.Split() { // otherwise the query is repeated
+			p.presence.applyVerdict(from, m)
+		}
 	}
 }
 

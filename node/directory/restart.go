@@ -77,8 +77,7 @@ func (p *presence) handOverDepartures(ctx context.Context, others []fsm.GatewayI
 	for d := range p.departures.all {
 		// The Reporter saves its queue, but this gateway may never start again.
 		if d.number == 0 || d.number > backlog.Done && backlog.Failing {
-			p.postponeEnd(d)
-			list = append(list, Departure{Device: d.event, Begun: d.begun, Tenant: d.tenant, Repeated: d.has(flagRepeated)})
+			list = append(list, p.exportDeparture(d))
 		}
 	}
 	p.saveState(savedState{Stopped: true, ResetReason: p.resetReason, Departures: list}) // the process may not last
@@ -97,6 +96,16 @@ func (p *presence) handOverDepartures(ctx context.Context, others []fsm.GatewayI
 	return len(list) == 0
 }
 
+func (p *presence) exportDeparture(d *departure) Departure {
+	p.postponeEnd(d)
+	return Departure{Device: d.event, Begun: d.begun, Tenant: d.tenant, Repeated: d.has(flagRepeated)}
+}
+
+// answerAdopt refuses while a crash of this successor would lose the departures without anybody noticing.
+func (d *Directory) answerAdopt(list []Departure) bool {
+	return d.arrivals.Load() == nil && d.Adopt(list)
+}
+
 // countFitting returns how many departures fit into one call.
 func countFitting(list []Departure) (n int) {
 	for size := 0; n < len(list) && size < maxHandOverBytes; n++ {
@@ -108,12 +117,13 @@ func countFitting(list []Departure) (n int) {
 }
 
 // Leave hands over or saves the devices that this gateway waits for, and tells the others that it stops. Call it after
-// Run has returned. It takes two seconds at most, plus the time of the disk.
+// Run has returned. It takes two seconds at most, plus the time of the disk. In the middle of an upgrade it does
+// nothing: either the other process goes on, or the end counts as a crash.
 func (d *Directory) Leave(ctx context.Context) {
-	if !d.Active() {
+	p := d.publisher
+	if !d.Active() || p.handOver.link != nil {
 		return
 	}
-	p := d.publisher
 	others := slices.DeleteFunc(slices.Clone(p.streams.view.ids), func(id fsm.GatewayID) bool { return id == p.Self })
 	bye := farewell{From: p.Self, Epoch: p.epoch, HandedOver: true}
 	if p.presence != nil {

@@ -14,12 +14,16 @@ type streams struct {
 	*Options
 	view *view
 	to   map[fsm.GatewayID]*stream
+	// repaired says that the next snapshot follows a fault or a new view, and not just an upgrade.
+	repaired bool
 }
 
 type stream struct {
 	cancel  context.CancelFunc // ends keepStream
 	out     *outbox            // nil without a connection; nothing is queued then, because a snapshot follows
 	stale   bool               // it needs a snapshot
+	broken  bool               // it lost its connection, and no upgrade explains that
+	orphans bool               // its next whole snapshot needs kindOrphans
 	urgent  bool               // it needs a flush
 	flushAt time.Time          // for a query that waits; zero: none does
 }
@@ -65,8 +69,10 @@ func (ss *streams) newClockMessage() message {
 	return message{kind: kindClock, number: uint64(ss.Sessions.Clock.Next())}
 }
 
-// sendSnapshots sends all records to the streams that need them, in one pass. It reports whether any did.
-func (ss *streams) sendSnapshots(eachRecord func(func(*record))) bool {
+// sendSnapshots sends all records to the streams that need them, in one pass. Unless this process is the whole
+// gateway, the snapshots stay open: the owners then neither remove records nor answer queries. It reports whether it
+// has completed a repair.
+func (ss *streams) sendSnapshots(eachRecord func(func(*record)), whole bool) (repaired bool) {
 	stale := map[fsm.GatewayID]*outbox{}
 	for id, s := range ss.to {
 		if s.stale && s.out != nil {
@@ -85,11 +91,33 @@ func (ss *streams) sendSnapshots(eachRecord func(func(*record))) bool {
 			}
 		}
 	})
-	for _, out := range stale {
-		out.send(message{kind: kindSynced, number: ss.view.hash})
+	for id, out := range stale {
+		if s := ss.to[id]; whole && s.orphans {
+			s.orphans = false
+			out.add(message{kind: kindOrphans})
+		}
+		if whole {
+			out.add(message{kind: kindSynced, number: ss.view.hash})
+		}
+		out.flush()
 	}
-	return true
+	if whole {
+		repaired, ss.repaired = ss.repaired, false
+	}
+	return repaired
 }
+
+func (ss *streams) attachOutbox(id fsm.GatewayID, s *stream, out *outbox) {
+	ss.repaired = ss.repaired || s.broken || !ss.isUpgrading(id)
+	s.out, s.stale, s.broken = out, true, false
+}
+
+func (ss *streams) detachOutbox(id fsm.GatewayID, s *stream) {
+	s.out, s.broken = nil, s.broken || !ss.isUpgrading(id)
+}
+
+// isUpgrading reports whether an upgrade at either end may interrupt the contact with a gateway.
+func (o *Options) isUpgrading(id fsm.GatewayID) bool { return o.Excuses(id) || o.Excuses(o.Self) }
 
 // keepStream connects to an owner again and again until ctx ends.
 func (p *publisher) keepStream(ctx context.Context, id fsm.GatewayID, s *stream) {
@@ -119,16 +147,17 @@ func (p *publisher) runStream(ctx context.Context, id fsm.GatewayID, s *stream) 
 	}
 	out, in := startOutbox(ctx, conn, &running), newReader(conn)
 	defer out.close()
-	defer p.inbox.post(input{task: func() { s.out = nil }})
+	defer p.inbox.post(input{task: func() { p.streams.detachOutbox(id, s) }})
 	out.send(message{kind: kindHello, number: p.epoch})
 	for {
 		switch m, err := readMessage(in); {
 		case err != nil:
 			return err
 		case m.kind == kindWelcome:
-			p.inbox.post(input{task: func() { s.out, s.stale = out, true }})
+			p.inbox.post(input{task: func() { p.streams.attachOutbox(id, s, out) }})
 		case m.kind == kindMarker: // the inbox puts the echo behind the sessions that have begun
-			p.inbox.post(input{task: func() { out.send(message{kind: kindEcho, number: m.number}) }})
+			echo := func() { out.send(message{kind: kindEcho, number: m.number}) }
+			p.inbox.post(input{task: func() { p.whenWhole(echo) }})
 		case m.kind == kindYield:
 			p.yieldSession(&m.record)
 		case p.presence != nil:

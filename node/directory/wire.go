@@ -32,6 +32,7 @@ const (
 	kindDrop     kind = 8
 	kindQuery    kind = 9  // may the device of this ended session be reported offline?
 	kindEcho     kind = 10 // answers kindMarker
+	kindOrphans  kind = 11 // before kindSynced: the sessions that the snapshot lacks ended in a crash
 )
 
 // Messages from an owner to a holder.

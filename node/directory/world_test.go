@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/transit"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
 	"github.com/turnout-mqtt/turnout/proxy/session"
 	"github.com/turnout-mqtt/turnout/test/harness/tables"
@@ -44,15 +45,15 @@ type testEvent struct {
 // host is one gateway, with its Network and its Reporter.
 type host struct {
 	*world
-	id       fsm.GatewayID
-	dataDir  string
-	dir      *Directory // nil while it does not run
-	sessions *session.Table
-	stopRun  func()
-	side     int       // of a partition
-	changed  time.Time // when side or dir did
-	queue    []testEvent
-	backlog  Backlog
+	id      fsm.GatewayID
+	dataDir string
+	process      // that accepts devices
+	away    bool // no process has the peer port
+	cables  []*cable
+	side    int       // of a partition
+	changed time.Time // when side or dir did
+	queue   []testEvent
+	backlog Backlog
 }
 
 func runWorld(t *testing.T, gateways int, story func(w *world)) {
@@ -101,18 +102,41 @@ func (h *host) start() {
 		return
 	}
 	h.logStep("starts")
-	h.sessions = session.NewTable(func(*session.Session, relay.Stats, *session.Ending) {})
-	h.sessions.EndRelay = func(s *session.Session, _ relay.Ending) { h.end(s) }
-	d := New()
-	h.locked(func() { h.dir, h.changed, h.backlog = d, time.Now(), Backlog{} })
+	p := h.newProcess()
+	h.locked(func() { h.process, h.changed, h.backlog = p, time.Now(), Backlog{} })
+	h.runProcess(&p)
+	h.stopRun = p.stopRun
+}
+
+// process is what a host has twice during an upgrade.
+type process struct {
+	dir      *Directory // nil while it does not run
+	sessions *session.Table
+	transit  *transit.Transit
+	stopRun  func()
+}
+
+func (h *host) newProcess() process {
+	p := process{dir: New(), sessions: session.NewTable(func(*session.Session, relay.Stats, *session.Ending) {})}
+	p.sessions.EndRelay = func(s *session.Session, _ relay.Ending) { h.end(s) }
+	p.sessions.NoteAdopted = p.dir.NoteAdopted
+	p.transit = &transit.Transit{Parts: []transit.Part{p.dir}, Logger: slog.New(slog.DiscardHandler)}
+	p.transit.Announce = func(ctx context.Context, _ time.Duration) { h.renewLeases(ctx, p.transit) }
+	return p
+}
+
+func (h *host) runProcess(p *process) {
+	d := p.dir
 	d.Open(Options{
-		Self: h.id, Name: string(h.id), Tables: h.tables.Tables, Sessions: h.sessions, Network: h, Takeover: true,
+		Self: h.id, Name: string(h.id), Tables: h.tables.Tables, Sessions: p.sessions, Network: port{h, d}, Takeover: true,
 		Logger: slog.New(slog.DiscardHandler), Reporter: h, OfflineAfter: offlineAfter, DataDir: h.dataDir,
+		Excuses: p.transit.Excuses,
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { d.Run(ctx) })
-	h.stopRun = func() { cancel(); running.Wait() }
+	running.Go(func() { p.transit.Follow(ctx) })
+	p.stopRun = func() { cancel(); running.Wait() }
 }
 
 func (h *host) crash() {
@@ -153,7 +177,7 @@ func (h *host) connect(key string, node fsm.NodeID) *session.Session {
 
 func (h *host) adopt(info session.Info) (s *session.Session) {
 	time.Sleep(2 * time.Millisecond)
-	info.Begun = h.sessions.Clock.Next()
+	info.Begun, info.Since = h.sessions.Clock.Next(), time.Now()
 	h.locked(func() { s = h.sessions.Adopt(info, relay.Pair{}); h.live[s] = h })
 	time.Sleep(2 * time.Millisecond)
 	return s
@@ -255,13 +279,14 @@ func (h *host) Alive(id fsm.GatewayID) bool {
 	defer h.mu.Unlock()
 	other := h.findHost(id)
 	lag := time.Duration(4+2*slices.Index(h.hosts, other)) * time.Second
-	return other.dir != nil && other.side == h.side || min(time.Since(other.changed), time.Since(h.changed)) < lag
+	return other.dir != nil && !other.away && other.side == h.side ||
+		min(time.Since(other.changed), time.Since(h.changed)) < lag
 }
 
 // reach waits while a partition separates two gateways, as TCP does.
 func (h *host) reach(ctx context.Context, other *host) (d *Directory, err error) {
 	for joined := false; ; {
-		h.locked(func() { d, joined = other.dir, other.side == h.side; h.messages++ })
+		h.locked(func() { d, joined = other.dir, other.side == h.side && !other.away; h.messages++ })
 		switch {
 		case joined && d == nil:
 			return nil, errors.New("connection refused")
@@ -281,16 +306,29 @@ func (h *host) Ask(ctx context.Context, id fsm.GatewayID, call string, request [
 	return d.Calls()[call](ctx, request)
 }
 
-func (h *host) OpenStream(ctx context.Context, id fsm.GatewayID, _ string) (net.Conn, error) {
-	other := h.findHost(id)
+// port is the Network of one process.
+type port struct {
+	*host
+	of *Directory
+}
+
+func (p port) OpenStream(ctx context.Context, id fsm.GatewayID, _ string) (net.Conn, error) {
+	h, other := p.host, p.findHost(id)
 	d, err := h.reach(ctx, other)
 	if err != nil {
 		return nil, err
 	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.away || h.dir != p.of {
+		return nil, errors.New("the peer is suspended")
+	}
 	near, far := net.Pipe()
 	open, cancel := context.WithCancel(context.Background())
 	go d.ServeStream(h.id, &cable{far, other, h, open, cancel})
-	return &cable{near, h, other, open, cancel}, nil
+	c := &cable{near, h, other, open, cancel}
+	h.cables, other.cables = append(h.cables, c), append(other.cables, c)
+	return c, nil
 }
 
 type cable struct {

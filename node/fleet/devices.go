@@ -37,7 +37,7 @@ type DeviceState struct {
 	// without a session, and for sessions on gateways of older releases.
 	Rule      *fsm.Rule
 	RuleKnown bool
-	// Unsure says that a gateway has just become slow to answer. It may well have a session of the device.
+	// Unsure says that a gateway is being upgraded or has just become slow. It may well have a session of the device.
 	Unsure bool
 }
 
@@ -114,6 +114,8 @@ func (f *Fleet) answerDevices(_ context.Context, r devicesRequest) (out devicesR
 
 // silence remembers which gateways did not answer lately.
 type silence struct {
+	excuses func(fsm.GatewayID) bool // may be nil; see TellUpgrades
+
 	mu       sync.Mutex
 	gateways map[fsm.GatewayID]silentGateway
 }
@@ -140,6 +142,10 @@ func (s *silence) noteOutcome(id fsm.GatewayID, err error, asked time.Time) (uns
 	if err == nil {
 		delete(s.gateways, id)
 		return false
+	}
+	if s.excuses != nil && s.excuses(id) { // it has its sessions, and may answer the next request
+		delete(s.gateways, id)
+		return true
 	}
 	g := silentGateway{until: asked.Add(silentPause)}
 	if time.Since(asked) > devicesWait/2 {

@@ -32,6 +32,7 @@ type eventRing struct {
 	mu     sync.Mutex // guards what follows
 	first  uint64     // the last number before this process began; a process that starts later begins with a higher one
 	last   uint64     // number of the latest event
+	joined uint64     // last, when this process joined an upgrade
 	kept   []event    // the latest ones, the oldest first
 	bytes  int        // of kept
 	asked  time.Time  // the last question

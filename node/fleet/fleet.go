@@ -4,12 +4,14 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/binary"
+	"sync/atomic"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/series"
+	"github.com/turnout-mqtt/turnout/node/transit"
 	"github.com/turnout-mqtt/turnout/proxy"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 	"github.com/turnout-mqtt/turnout/proxy/health"
@@ -63,6 +65,9 @@ type Fleet struct {
 	silent    silence   // of gateways that were asked about devices
 
 	maxDigests int // that a search for duplicates keeps in memory
+
+	handOver atomic.Pointer[transit.Link] // nil unless an upgrade runs
+	moved    atomic.Uint64                // sessions that it has moved
 }
 
 // New returns a Fleet that can be asked once [Fleet.Connect] was called. drain starts to drain this gateway.
@@ -85,15 +90,19 @@ func (f *Fleet) TellAlarms(alarms func() []peer.Alarm) { f.alarms = alarms }
 
 // Calls returns what other gateways may ask this one.
 func (f *Fleet) Calls() map[string]peer.Call {
-	return map[string]peer.Call{
-		callList: answerWith(f.answerList), callClose: answerWith(f.answerClose), callDrain: answerWith(f.answerDrain),
-		callFailures: answerWith(f.answerFailures), callCount: answerWith(f.answerCount), callAlarms: answerWith(f.answerAlarms),
-		callConnections: answerWith(f.answerConnections), callEvents: answerWith(f.answerEvents), callSeries: answerWith(f.answerSeries),
+	calls := map[string]peer.Call{
+		callDrain:    answerWith(f.answerDrain),
+		callFailures: answerWith(f.answerFailures), callAlarms: answerWith(f.answerAlarms),
+		callConnections: answerWith(answerWhenWhole(f, f.answerConnections)),
+		callEvents:      answerWith(answerWhenWhole(f, f.answerEvents)), callSeries: answerWith(f.answerSeries),
 		callDepartures: answerWith(f.answerDepartures), callFarewell: answerWith(f.answerFarewell),
-		callLocate:       answerWith(f.answerLocate),
 		callEvidence:     answerWith(f.answerEvidence),
-		callCertificates: answerWith(f.answerCertificates), callDevices: answerWith(f.answerDevices), callPulses: answerWith(f.answerPulses),
+		callCertificates: answerWith(f.answerCertificates), callPulses: answerWith(f.answerPulses),
 	}
+	for _, c := range f.listSessionCalls() {
+		c.addTo(calls)
+	}
+	return calls
 }
 
 // Drain implements api.Drainer.

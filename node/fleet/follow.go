@@ -81,13 +81,18 @@ func (f *Fleet) answerFarewell(_ context.Context, r farewell) (struct{}, error) 
 	return struct{}{}, nil
 }
 
+// SayFarewellTo keeps one gateway from reporting the silence of this one as a crash.
+func (f *Fleet) SayFarewellTo(ctx context.Context, id, self fsm.GatewayID) {
+	_, _ = ask[struct{}](ctx, &f.gateways, id, callFarewell, farewell{self})
+}
+
 // SayFarewell tells all other gateways that this one stops and has passed on its devices.
 func (f *Fleet) SayFarewell(ctx context.Context, self fsm.GatewayID) {
 	var told sync.WaitGroup
 	defer told.Wait()
 	for _, id := range f.listKnown() {
 		if id != self {
-			told.Go(func() { _, _ = ask[struct{}](ctx, &f.gateways, id, callFarewell, farewell{self}) }) // without it, that gateway reports a crash
+			told.Go(func() { f.SayFarewellTo(ctx, id, self) })
 		}
 	}
 }

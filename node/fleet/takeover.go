@@ -3,6 +3,8 @@ package fleet
 import (
 	"context"
 	"encoding/binary"
+	"iter"
+	"slices"
 	"sync"
 	"time"
 
@@ -102,6 +104,20 @@ func (t *Takeover) Run(ctx context.Context) {
 			t.tell(ctx, nil)
 		}
 	}
+}
+
+// Repeat tells the other gateways of sessions again, and takes in the newer ones that they have. It returns when each
+// has answered or failed.
+func (t *Takeover) Repeat(ctx context.Context, sessions iter.Seq[proxy.Begun]) {
+	list := slices.Collect(sessions)
+	t.each(ctx, t.listKnown(), func(ctx context.Context, id fsm.GatewayID) error {
+		for batch := range slices.Chunk(list, maxBegun) {
+			if id == t.self() || !t.sendBatch(ctx, id, batch) {
+				break
+			}
+		}
+		return nil
+	})
 }
 
 // tell queues a batch for every other gateway. An empty one only goes to gateways that were not told anything for a while.

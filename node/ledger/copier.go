@@ -136,7 +136,7 @@ func (c *copier) runJob(job *copyJob) {
 }
 
 func (c *copier) isAtTarget(job *copyJob) bool {
-	return c.o.Tables.Topology().SharesSessions(c.o.Tables.StoredSession(job.owner.Key, job.owner.Tenant).At, job.To)
+	return c.writer.isSessionAt(job.ctx, job.owner, job.To)
 }
 
 // attemptCopy copies under a hold, which lasts until the switch and the outcome are written. proven says that no

@@ -10,5 +10,5 @@
 // Commands and application messages pass [Fence.BeginPublish], which counts a publish before it reads the place. So a
 // publish either sees the switch, or the confirmation waits for it.
 //
-// The ledger never sees the credentials of a device. No lock is taken under another one.
+// The ledger never sees the credentials of a device. No lock is taken under another one, except writer.pulling.
 package ledger

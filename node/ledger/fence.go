@@ -4,11 +4,13 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/transit"
 )
 
 // CallName is the name of [Fence.Answer] among the calls between gateways.
@@ -38,11 +40,13 @@ type fenceReply struct {
 
 // Fence tracks the publishes of one gateway for devices whose sessions are carried. A nil Fence tracks nothing.
 type Fence struct {
-	tables *fsm.Tables
+	tables   *fsm.Tables
+	handOver atomic.Pointer[transit.Link] // nil unless an upgrade runs
 
 	mu       sync.Mutex // guards the rest
 	inFlight map[fsm.DeviceKey][]*flight
 	holds    map[fsm.DeviceKey]*hold
+	needed   map[fsm.DeviceKey]uint64 // Raft indexes, see lacksSwitch
 }
 
 type flight struct {
@@ -58,7 +62,10 @@ type hold struct {
 
 // NewFence returns a Fence.
 func NewFence(tables *fsm.Tables) *Fence {
-	return &Fence{tables: tables, inFlight: map[fsm.DeviceKey][]*flight{}, holds: map[fsm.DeviceKey]*hold{}}
+	return &Fence{
+		tables: tables, inFlight: map[fsm.DeviceKey][]*flight{}, holds: map[fsm.DeviceKey]*hold{},
+		needed: map[fsm.DeviceKey]uint64{},
+	}
 }
 
 // BeginPublish returns where a message for a device must be published. The place is zero if nothing would carry the
@@ -75,6 +82,10 @@ func (f *Fence) BeginPublish(ctx context.Context, key fsm.DeviceKey, retain bool
 		case <-ctx.Done():
 			return fsm.Place{}, nil, fsm.ErrPlaceUncertain
 		}
+	}
+	if f.lacksSwitch(key) {
+		f.endPublish(key, p)
+		return fsm.Place{}, nil, fsm.ErrPlaceUncertain
 	}
 	at, carried := f.tables.SessionPlace(key, retain)
 	if !carried {
@@ -111,22 +122,26 @@ func (f *Fence) Answer(ctx context.Context, body []byte) ([]byte, error) {
 	if cbor.Unmarshal(body, &request) != nil || len(request.Orders) > maxOrders {
 		return nil, fsm.NewError(fsm.CodeInvalid, "", "the request cannot be decoded")
 	}
-	if err := f.tables.WaitIndex(ctx, request.Index); err != nil {
+	reply, err := f.answerForBoth(ctx, request)
+	if err != nil {
 		return nil, err
 	}
-	awaited := make([][]*flight, len(request.Orders))
-	for i, o := range request.Orders {
+	return cbor.Marshal(reply)
+}
+
+func (f *Fence) applyOrders(ctx context.Context, orders []order) (reply fenceReply) {
+	awaited := make([][]*flight, len(orders))
+	for i, o := range orders {
 		awaited[i] = f.applyOrder(o)
 	}
 	ctx, cancel := context.WithTimeout(ctx, publishWait)
 	defer cancel()
-	var reply fenceReply
 	for i, flights := range awaited {
 		if slices.ContainsFunc(flights, func(p *flight) bool { return !awaitClosed(ctx, p.done) }) {
 			reply.Busy = append(reply.Busy, i)
 		}
 	}
-	return cbor.Marshal(reply)
+	return reply
 }
 
 // applyOrder returns the publishes that the answer waits for.

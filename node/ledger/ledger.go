@@ -11,6 +11,7 @@ import (
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/retained"
+	"github.com/turnout-mqtt/turnout/node/transit"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
@@ -41,6 +42,8 @@ type Ledger struct {
 	caller *caller
 	copier *copier
 	finder *finder
+
+	inherited *baseline // of the old process; nil unless this one is a successor
 }
 
 var (
@@ -95,7 +98,15 @@ func (l *Ledger) Switch(ctx context.Context, c fsm.SessionChange) error {
 	if err := awaitResult(ctx, written); err != nil {
 		return err
 	}
-	if s := l.tables.StoredSession(c.Owner.Key, c.Owner.Tenant); !l.tables.Topology().SharesSessions(s.At, c.At) {
+	return l.confirmSwitch(ctx, c)
+}
+
+func (l *Ledger) confirmSwitch(ctx context.Context, c fsm.SessionChange) error {
+	if link := l.writer.readLink(); link.InOld() {
+		_, err := transit.Call[transit.None](ctx, link, callConfirm, c)
+		return err
+	}
+	if !l.writer.isSessionAt(ctx, c.Owner, c.At) {
 		return errElsewhere
 	}
 	return awaitResult(ctx, l.caller.tellAll(order{Key: c.Owner.Key}))

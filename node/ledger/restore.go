@@ -11,23 +11,45 @@ import (
 // FollowRestores corrects the places of this gateway's connections after each restore of a backup, until ctx ends. A
 // backup may name a place that a session has left since, where messages would be acknowledged and lost. It does
 // the same when a cluster begins to carry sessions, because the tables then presume each session at its home.
+// A successor calls it once it has all sessions. It repeats their unfinished copies, because no CONNECT will.
 func (l *Ledger) FollowRestores(ctx context.Context, connections iter.Seq2[fsm.SessionOwner, fsm.Place]) {
-	for seen := l.tables.Topology(); ; {
-		topo, err := l.tables.WaitTopology(ctx, seen)
-		if err != nil || l.tables.WaitIndex(ctx, topo.Index) != nil {
+	topo := l.tables.Topology()
+	seen := readBaseline(topo)
+	if l.inherited != nil && topo.CarriesSessions() {
+		topo, seen = nil, *l.inherited
+		for owner, at := range connections {
+			l.copier.noteConnect(owner, at)
+		}
+	}
+	for {
+		var err error
+		if topo, err = l.tables.WaitTopology(ctx, topo); err != nil || l.tables.WaitIndex(ctx, topo.Index) != nil {
 			return
 		}
 		if topo.CarriesSessions() && (beginsCarrying(seen, topo) || l.tables.RestoredAfter(seen.Index)) {
 			l.correctPlaces(ctx, connections)
 		}
-		seen = topo
+		seen = readBaseline(topo)
 	}
 }
 
-func beginsCarrying(before, now *fsm.Topology) bool {
+// baseline is the state of the tables for which the places are right.
+type baseline struct {
+	Index       uint64                 `cbor:"1,keyasint"`
+	NotCarrying map[fsm.ClusterID]bool `cbor:"2,keyasint"`
+}
+
+func readBaseline(topo *fsm.Topology) baseline {
+	b := baseline{topo.Index, map[fsm.ClusterID]bool{}}
+	for _, c := range topo.Clusters {
+		b.NotCarrying[c.ID] = !c.Spec.CarrySessions
+	}
+	return b
+}
+
+func beginsCarrying(before baseline, now *fsm.Topology) bool {
 	return slices.ContainsFunc(now.Clusters, func(c *fsm.Cluster) bool {
-		old := before.ClusterByID(c.ID)
-		return c.Spec.CarrySessions && old != nil && !old.Spec.CarrySessions
+		return c.Spec.CarrySessions && before.NotCarrying[c.ID]
 	})
 }
 

@@ -48,24 +48,29 @@ type world struct {
 
 func simulate(t *testing.T, test func(*world)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{t: t, stored: map[fsm.Place]values{west: {}, east: {}}, delay: map[fsm.Place]time.Duration{}}
-		w.Tables = tables.New(t, fsm.Policy{Kind: fsm.PolicyWeighted})
-		for _, name := range []fsm.ClusterName{"west", "east"} {
-			w.AddCluster(name, 1, tables.Up("n", string(name)+":1883"))
-			spec := w.Topology().Cluster(name).Spec
-			spec.CarrySessions, spec.Channel.Kind = true, fsm.ChannelMQTT
-			w.Write(&fsm.PutCluster{Name: name, Spec: spec})
-		}
-		w.Bind(pump.Key, "west", "n")
-		w.fence = NewFence(w.Tables.Tables)
-		w.Ledger = New(Options{
-			Tables: w.Tables.Tables, Peer: w, Retained: w, Lister: func(*fsm.Cluster) driver.SubscriptionLister { return w },
-			Connected: func(fsm.DeviceKey, fsm.Place) bool { return !w.gone.Load() },
-			Logger:    slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
-		})
+		w := newWorld(t)
 		defer w.Close()
 		test(w)
 	})
+}
+
+func newWorld(t *testing.T) *world {
+	w := &world{t: t, stored: map[fsm.Place]values{west: {}, east: {}}, delay: map[fsm.Place]time.Duration{}}
+	w.Tables = tables.New(t, fsm.Policy{Kind: fsm.PolicyWeighted})
+	for _, name := range []fsm.ClusterName{"west", "east"} {
+		w.AddCluster(name, 1, tables.Up("n", string(name)+":1883"))
+		spec := w.Topology().Cluster(name).Spec
+		spec.CarrySessions, spec.Channel.Kind = true, fsm.ChannelMQTT
+		w.Write(&fsm.PutCluster{Name: name, Spec: spec})
+	}
+	w.Bind(pump.Key, "west", "n")
+	w.fence = NewFence(w.Tables.Tables)
+	w.Ledger = New(Options{
+		Tables: w.Tables.Tables, Peer: w, Retained: w, Lister: func(*fsm.Cluster) driver.SubscriptionLister { return w },
+		Connected: func(fsm.DeviceKey, fsm.Place) bool { return !w.gone.Load() },
+		Logger:    slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
+	})
+	return w
 }
 
 func (w *world) AskAll(ctx context.Context, _ string, request []byte) []peer.Reply {

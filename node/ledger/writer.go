@@ -47,12 +47,16 @@ type writer struct {
 	o       Options
 	tasks   *tasks
 	metrics *metrics
+	pulling sync.Mutex // held during pullNotes; taken before mu
 
 	mu      sync.Mutex // guards the rest
 	queue   []*note
 	bytes   int                   // of all unfinished notes
 	pending map[fsm.DeviceKey]int // unfinished notes
 	idle    chan struct{}         // closed when the goroutine ends; nil while there is none
+
+	staging  staging
+	upgraded time.Time // when the last staging ended
 }
 
 func (w *writer) enqueue(c fsm.SessionChange, done func(error)) {
@@ -72,23 +76,37 @@ func (w *writer) enqueue(c fsm.SessionChange, done func(error)) {
 	if w.bytes += n.size; w.bytes > maxQueuedBytes || pending > maxPerDevice {
 		err = errQueueFull
 	}
-	first := err == nil && w.idle == nil
+	switch {
+	case err != nil:
+		w.mu.Unlock()
+		w.finish(n, noteDropped, err)
+	case w.staging.link != nil:
+		w.staging.staged = append(w.staging.staged, n)
+		w.mu.Unlock()
+	default:
+		w.queueAndUnlock(n)
+	}
+}
+
+// queueAndUnlock needs w.mu. It starts the goroutine if there is none.
+func (w *writer) queueAndUnlock(notes ...*note) {
+	w.queue = append(w.queue, notes...)
+	first := len(notes) > 0 && w.idle == nil
 	if first {
 		w.idle = make(chan struct{})
 	}
-	if err == nil {
-		w.queue = append(w.queue, n)
-	}
 	w.mu.Unlock()
-	if err != nil {
-		w.finish(n, noteDropped, err)
-	} else if first {
+	if first {
 		w.tasks.start(w.writeQueue)
 	}
 }
 
 func (w *writer) finish(n *note, result string, err error) {
 	w.metrics.notes.WithLabelValues(result).Inc()
+	w.releaseNote(n, err)
+}
+
+func (w *writer) releaseNote(n *note, err error) {
 	w.mu.Lock()
 	w.bytes -= n.size
 	if w.pending[n.Owner.Key]--; w.pending[n.Owner.Key] == 0 {
@@ -113,14 +131,17 @@ func (w *writer) awaitDevice(ctx context.Context, o fsm.SessionOwner) {
 }
 
 func (w *writer) flush() {
+	ctx, cancel := context.WithTimeout(context.Background(), flushWait)
+	defer cancel()
+	w.awaitIdle(ctx)
+}
+
+func (w *writer) awaitIdle(ctx context.Context) {
 	w.mu.Lock()
 	idle := w.idle
 	w.mu.Unlock()
 	if idle != nil {
-		select {
-		case <-idle:
-		case <-time.After(flushWait):
-		}
+		awaitClosed(ctx, idle)
 	}
 }
 
@@ -128,7 +149,10 @@ func (w *writer) flush() {
 func (w *writer) takeQueue(notes []*note) []*note {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if notes, w.queue = append(notes, w.queue...), nil; len(notes) == 0 {
+	if notes, w.queue = append(notes, w.queue...), nil; w.staging.link.InOld() {
+		notes, w.staging.staged = nil, append(notes, w.staging.staged...)
+	}
+	if len(notes) == 0 {
 		close(w.idle)
 		w.idle = nil
 	}
@@ -159,13 +183,12 @@ func (w *writer) selectBatch(ctx context.Context, notes []*note) (batch, rest []
 		if len(batch) == fsm.MaxBatch || size+n.size > fsm.MaxCommandBytes/2 {
 			return batch, append(rest, notes[i:]...)
 		}
-		// A late switch must not pull the session away from a newer connection through another gateway.
-		n.Connect = n.Connect && (age < recordWait || w.o.Connected(key, n.At))
+		w.dropLateSwitch(n)
 		alters, recorded := w.o.Tables.PreviewSession(&n.SessionChange)
 		switch {
 		case ctx.Err() != nil:
 			w.finish(n, noteDropped, errStopped)
-		case parked[key], !recorded && age < recordWait && w.expectsRecord(n.At):
+		case parked[key], !recorded && (age < recordWait || w.awaitsBindings()) && w.expectsRecord(n.At):
 			parked[key], rest = true, append(rest, n)
 		case !recorded:
 			w.finish(n, noteUnrecorded, errUnrecorded)
@@ -176,6 +199,11 @@ func (w *writer) selectBatch(ctx context.Context, notes []*note) (batch, rest []
 		}
 	}
 	return batch, rest
+}
+
+// dropLateSwitch keeps a note from pulling the session away from a newer connection through another gateway.
+func (w *writer) dropLateSwitch(n *note) {
+	n.Connect = n.Connect && (time.Since(n.queued) < recordWait || w.o.Connected(n.Owner.Key, n.At))
 }
 
 func (w *writer) expectsRecord(at fsm.Place) bool {

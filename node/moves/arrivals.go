@@ -210,6 +210,8 @@ func (w *worker) judgeArrival(m *fsm.Move, a *arrival, s *fleet.DeviceState, uns
 	switch c := topo.ClusterByID(to.Cluster); {
 	case len(s.Places) > 0 && (topo.Settings.Closing.Rate() == 0 || c != nil && c.OnStandby):
 		a.since = time.Now() // nobody closes its session for now
+	case s.Unsure && s.Refused == "":
+		return onItsWay // it may be at a gateway that is being upgraded
 	case len(s.Places) == 0 && s.Refused != "":
 		limit = min(firstLook, limit/2)
 	case unsure:

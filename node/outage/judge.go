@@ -29,7 +29,7 @@ const (
 	maxInherit = 15 * time.Second
 )
 
-// Judge judges the broker clusters. All exported fields are required.
+// Judge judges the broker clusters. All exported fields but Upgrading are required.
 type Judge struct {
 	Tables   *fsm.Tables
 	Propose  func(context.Context, fsm.Command) (fsm.Result, error)
@@ -37,6 +37,8 @@ type Judge struct {
 	AskAll   func(context.Context, health.Question) []health.Report // those that answer, this gateway included
 	SetAlarm func(name, text string)                                // an empty text clears it
 	Logger   *slog.Logger
+	// Upgrading reports whether a gateway is handing over. Its report may then lack sessions that exist.
+	Upgrading func() bool
 
 	clusters  map[fsm.ClusterID]clusterState
 	alarms    map[string]string // texts by name; replaced, never changed
@@ -97,7 +99,8 @@ func (j *Judge) judgeClusters(ctx context.Context, topo *fsm.Topology) {
 		state.down, state.suspected = findDownNodes(c, reports, before.down)
 		j.writeNodeStates(ctx, c, state.down)
 		f := judgeNodes(c, state.down)
-		if sample := samples[c.ID]; f.alarm == "" && sample != nil {
+		premature := before.failingSince.IsZero() && len(j.inherited) == 0 && j.Upgrading != nil && j.Upgrading()
+		if sample := samples[c.ID]; f.alarm == "" && sample != nil && !premature {
 			f = judgeDevices(c.Name, int(j.Tables.DevicesIn(c.ID)), sumSummaries(c.ID, reports), sample)
 		}
 		if f.alarm != "" {

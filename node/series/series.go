@@ -10,6 +10,8 @@ import (
 	"math"
 	"sync"
 	"time"
+
+	"github.com/turnout-mqtt/turnout/node/transit"
 )
 
 // The two resolutions.
@@ -38,6 +40,11 @@ type Row struct {
 type History struct {
 	mu    sync.Mutex // guards rings
 	rings []*ring
+
+	sampling  sync.Mutex    // guards what follows; taken before mu
+	read      func() Sample // nil before Run
+	inherited Sample        // the counts of earlier processes
+	handOver  *transit.Link // nil unless an upgrade runs
 }
 
 // New returns an empty history.
@@ -47,7 +54,15 @@ func New() *History {
 
 // Run takes a sample at the end of each step until ctx ends.
 func (h *History) Run(ctx context.Context, read func() Sample) {
-	timer := time.NewTimer(untilNext(time.Now()))
+	h.sampling.Lock()
+	h.read = read
+	h.copyHistory() // again, for the steps in which this process was loading
+	first := untilNext(time.Now())
+	if h.inherited.Counts != nil { // the old process has covered the beginning of this step
+		first = time.Until(time.Now().Truncate(Short).Add(Short))
+	}
+	h.sampling.Unlock()
+	timer := time.NewTimer(first)
 	defer timer.Stop()
 	for {
 		select {
@@ -56,7 +71,7 @@ func (h *History) Run(ctx context.Context, read func() Sample) {
 		case <-timer.C:
 		}
 		now := time.Now()
-		h.Add(now, read())
+		h.recordSample(ctx, now)
 		timer.Reset(untilNext(now))
 	}
 }

@@ -63,7 +63,14 @@ func (w *Webhook) retireWatch() bool {
 
 // passToDirectory hands over the departures from before the directory worked. The caller holds w.mu.
 func (w *Webhook) passToDirectory() {
-	var list []directory.Departure
+	if list := w.listDepartures(); len(list) == 0 || w.adopt(list) {
+		clear(w.presence.waiting)
+		w.presence.order, w.watched.crashed = nil, nil
+	}
+}
+
+// listDepartures returns the devices that the webhook itself waits for. The caller holds w.mu.
+func (w *Webhook) listDepartures() (list []directory.Departure) {
 	for id, d := range w.presence.waiting {
 		if !w.presence.hasMoved(id, d.begun) {
 			list = append(list, directory.Departure{Device: d.describeDevice(), Begun: proxy.Moment(d.begun)})
@@ -74,10 +81,7 @@ func (w *Webhook) passToDirectory() {
 			list = append(list, directory.Departure{Device: c.newOfflineEvent(r).describeDevice(), Begun: proxy.Moment(r.begun)})
 		}
 	}
-	if len(list) == 0 || w.adopt(list) {
-		clear(w.presence.waiting)
-		w.presence.order, w.watched.crashed = nil, nil
-	}
+	return list
 }
 
 func newDeviceEvent(kind string, d *directory.Device) event {

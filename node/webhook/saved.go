@@ -42,11 +42,7 @@ func (w *Webhook) Open() {
 		w.log.Error("saved events for the webhook cannot be read", "error", err)
 		saved = nil
 	}
-	for i := range saved {
-		e := newDeviceEvent(saved[i].Type, &saved[i].Device)
-		e.savedID, e.about = saved[i].ID, saved[i].Gateway
-		w.queueEvent(e)
-	}
+	w.queueSaved(saved)
 	if now := time.Now(); err != nil || len(saved) > w.config.Buffer {
 		w.ReportGateway(directory.GatewayEvent{
 			Change: directory.GatewayReset, ID: fsm.GatewayID(w.gateway()), Name: w.name, At: now, Before: now,
@@ -58,17 +54,33 @@ func (w *Webhook) Open() {
 	}
 }
 
+func (w *Webhook) queueSaved(saved []savedEvent) {
+	for i := range saved {
+		e := newDeviceEvent(saved[i].Type, &saved[i].Device)
+		e.savedID, e.about = saved[i].ID, saved[i].Gateway
+		w.queueEvent(e)
+	}
+}
+
+func (w *Webhook) exportEvents(events []event) []savedEvent {
+	saved := make([]savedEvent, len(events))
+	for i := range events {
+		e := &events[i]
+		saved[i] = savedEvent{ID: w.formatID(e), Type: e.kind, Device: e.describeDevice(), Gateway: e.about}
+	}
+	return saved
+}
+
 // saveQueue replaces queueFile with the events that wait now.
 func (w *Webhook) saveQueue() error {
 	if w.dataDir == "" {
 		return errors.New("no data directory")
 	}
-	w.mu.Lock()
-	saved := make([]savedEvent, len(w.queue))
-	for i := range w.queue {
-		e := &w.queue[i]
-		saved[i] = savedEvent{ID: w.formatID(e), Type: e.kind, Device: e.describeDevice(), Gateway: e.about}
+	if w.handOver.Load().InOld() {
+		return errors.New("the data directory belongs to the successor")
 	}
+	w.mu.Lock()
+	saved := w.exportEvents(w.queue)
 	w.mu.Unlock()
 	path := filepath.Join(w.dataDir, queueFile)
 	if len(saved) == 0 {

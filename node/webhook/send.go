@@ -70,7 +70,7 @@ func (w *Webhook) send(ctx context.Context) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if left := len(w.queue); left > 0 && err != nil {
+	if left := len(w.queue); left > 0 && err != nil && !w.released {
 		w.drop(left, time.Now())
 		w.queue = nil
 		w.log.Warn("waiting events were neither delivered nor saved", "receiver", w.host, "dropped", left, "error", err)
@@ -90,7 +90,7 @@ func (w *Webhook) sendAll(ctx context.Context, limits *receiverLimits) {
 		}
 		delivered := w.deliver(ctx, batch, limits)
 		w.mu.Lock()
-		w.sending = 0
+		w.sending, w.batch = 0, nil
 		if !delivered {
 			w.queue = slices.Concat(batch, w.queue)
 		}
@@ -101,13 +101,16 @@ func (w *Webhook) sendAll(ctx context.Context, limits *receiverLimits) {
 func (w *Webhook) takeBatch(size int) []event {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.released {
+		return nil
+	}
 	n := min(len(w.queue), size)
 	batch := slices.Clone(w.queue[:n])
 	clear(w.queue[:n])
 	if w.queue = w.queue[n:]; len(w.queue) == 0 {
 		w.queue = nil
 	}
-	w.sending = n
+	w.sending, w.batch = n, batch
 	return batch
 }
 

@@ -153,7 +153,7 @@ func (w *Webhook) watch(ctx context.Context) {
 }
 
 func (w *Webhook) lookAround(ctx context.Context, now time.Time) {
-	if list, ok := w.fleet.Gateways(); ok {
+	if list, ok := w.fleet.Gateways(); ok && w.handOver.Load() == nil {
 		w.judge(list, now)
 		w.follow(ctx)
 	}

@@ -11,17 +11,20 @@ package webhook
 import (
 	"context"
 	"fmt"
+	"iter"
 	"log/slog"
 	"net/url"
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/turnout-mqtt/turnout/node/directory"
 	"github.com/turnout-mqtt/turnout/node/signedhttp"
+	"github.com/turnout-mqtt/turnout/node/transit"
 	"github.com/turnout-mqtt/turnout/proxy"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 )
@@ -45,6 +48,8 @@ type Options struct {
 	Logger      *slog.Logger
 	Registerer  prometheus.Registerer
 	DataDir     string // where waiting events outlive a restart; empty: they are dropped
+	// Recheck has the other gateways tell Elsewhere of sessions that are newer than these. It may be nil.
+	Recheck func(context.Context, iter.Seq[proxy.Begun])
 }
 
 // Webhook sends events to one receiver. Without a URL it does nothing.
@@ -64,6 +69,9 @@ type Webhook struct {
 	sender  *signedhttp.Sender
 	more    chan struct{} // a whole batch waits
 
+	recheck  func(context.Context, iter.Seq[proxy.Begun])
+	handOver atomic.Pointer[transit.Link] // nil unless an upgrade runs
+
 	mu       sync.Mutex // guards what follows
 	presence *presence
 	passedOn bool // the devices that presence waited for were handed to another gateway, and nobody looks at it any more
@@ -79,6 +87,10 @@ type Webhook struct {
 	overflows      uint64                           // how often the buffer was too small
 	adopt          func([]directory.Departure) bool // nil until the directory works
 	directorySince time.Time
+
+	batch      []event // the events that sending counts
+	released   bool    // a successor has the queue
+	recheckDue bool    // see recheckDepartures
 }
 
 // New reads the files that the configuration names.
@@ -86,6 +98,7 @@ func New(o Options) (*Webhook, error) {
 	w := &Webhook{
 		config: o.Config, name: o.Name, gateway: o.Gateway, alarm: o.Alarm, pass: o.Pass, bye: o.SayFarewell, fleet: o.Fleet, log: o.Logger, metrics: newMetrics(), more: make(chan struct{}, 1),
 		epoch: strconv.FormatInt(time.Now().UnixMicro(), 36), sender: newSender(o.Config), dataDir: o.DataDir,
+		recheck: o.Recheck,
 	}
 	if err := w.metrics.register(o.Registerer, w); err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
@@ -220,9 +233,12 @@ func (w *Webhook) Run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
-			w.passOn(ctx)
+			if w.handOver.Load() == nil {
+				w.passOn(ctx)
+			}
 			return
 		case now := <-tick.C:
+			w.recheckDepartures(ctx)
 			w.settle(now)
 		}
 	}
@@ -234,10 +250,12 @@ func (w *Webhook) settle(now time.Time) {
 	if w.adopt != nil {
 		w.passToDirectory()
 	}
-	for _, e := range w.presence.settle(now) {
-		w.put(e)
+	if w.handOver.Load() == nil && !w.recheckDue { // or the devices may be back, unseen by this process
+		for _, e := range w.presence.settle(now) {
+			w.put(e)
+		}
+		w.reportCrashed(now)
 	}
-	w.reportCrashed(now)
 	if now.Sub(w.lastDrop) > remembered {
 		w.dropped = 0
 	}

@@ -1,0 +1,128 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/locate"
+	"github.com/turnout-mqtt/turnout/node/transit"
+	"github.com/turnout-mqtt/turnout/proxy"
+	"github.com/turnout-mqtt/turnout/proxy/session"
+)
+
+// gossipGrace is how long a gateway can be silent before gossip may give it up.
+const gossipGrace = 2 * time.Second
+
+// connectTransit names the parts whose state outlives an upgrade. The directory reports to the webhook, so it ends
+// first. The ledger may take longest.
+func (n *Node) connectTransit(keeper transit.Part) {
+	n.resumed = make(chan struct{}, 1)
+	t := &n.transit
+	t.Parts = []transit.Part{n.directory, n.webhook, keeper, n.fleet, n.ledger, n.fence}
+	t.Announce, t.Yield, t.Logger = n.announceHandOver, n.disconnectApplications, n.log.With("part", "upgrade")
+	n.fleet.TellUpgrades(t.Excuses)
+	sessions := n.gateway.SessionTable()
+	sessions.NoteAdopted = func(s *session.Session) { n.router.Strays.NoteSession(s); n.directory.NoteAdopted(s) }
+	sessions.NoteInherited = func(s *session.Session) { n.fleet.NoteMoved(); n.directory.NoteInherited(s) }
+	sessions.NoteReleased = func(s *session.Session) { n.fleet.NoteMoved(); n.directory.NoteReleased(s) }
+}
+
+// suspendParts begins a hand-over in the old process, while its peer is still open. It owns conn from now on.
+func (n *Node) suspendParts(ctx context.Context, conn net.Conn) error {
+	_ = n.awaitParts(context.WithoutCancel(ctx)) // the last old process is gone, so this is brief
+	n.transit.Begin(conn)
+	return nil
+}
+
+// resumeParts lets the old process go on after a failed hand-over.
+func (n *Node) resumeParts() {
+	n.transit.Resume()
+	select {
+	case n.resumed <- struct{}{}:
+	default:
+	}
+}
+
+// finishParts passes on the last state of the old process. It gets its time also if the drain has used up ctx.
+func (n *Node) finishParts(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
+	defer cancel()
+	n.transit.Finish(ctx)
+}
+
+// expectParts begins a hand-over in the successor, before its peer opens. It owns conn from now on.
+func (n *Node) expectParts(ctx context.Context, conn net.Conn) error {
+	return n.transit.Join(ctx, conn)
+}
+
+// takeOverParts must precede the successor's first session.
+func (n *Node) takeOverParts(ctx context.Context) error {
+	_, _ = n.transit.Answer(ctx, []byte(n.peer.ID())) // the directory needs the own lease from its start
+	if err := n.transit.TakeOver(ctx); err != nil {
+		return err
+	}
+	n.ledger.PullNotes()
+	return nil
+}
+
+// awaitParts returns once no other process has sessions of this gateway.
+func (n *Node) awaitParts(ctx context.Context) error { return n.transit.Await(ctx) }
+
+// announceHandOver renews this gateway's lease. A release without leases gets a farewell instead, but as late as
+// possible: it then overlooks a real crash for a minute.
+func (n *Node) announceHandOver(ctx context.Context, away time.Duration) {
+	var told sync.WaitGroup
+	defer told.Wait()
+	self := n.peer.ID()
+	for _, g := range n.tables.Topology().Gateways {
+		told.Go(func() {
+			_, err := n.peer.Ask(ctx, g.ID, transit.LeaseCall, []byte(self))
+			if errors.Is(err, fsm.ErrUnsupported) && away >= gossipGrace {
+				n.fleet.SayFarewellTo(ctx, g.ID, self)
+			}
+		})
+	}
+}
+
+// disconnectApplications sends them to the successor. This process will soon not know where their devices are.
+func (n *Node) disconnectApplications(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, goodbyeShare/2)
+	defer cancel()
+	n.listeners.DisconnectAll(ctx)
+}
+
+// repeatTakeovers makes up for the notices that this gateway missed in a hand-over, in a fleet without the directory.
+func (n *Node) repeatTakeovers(ctx context.Context) {
+	for n.awaitParts(ctx) == nil && ctx.Err() == nil {
+		n.takeover.Repeat(ctx, func(yield func(proxy.Begun) bool) {
+			for s := range n.gateway.SessionTable().Scan(0, false) {
+				if device, ok := session.HashDevice(s.Key, s.ClientID()); ok && !yield(s.Notice(device)) {
+					return
+				}
+			}
+		})
+		select {
+		case <-n.resumed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (n *Node) isAnyGatewayUpgrading() bool {
+	return slices.ContainsFunc(n.tables.Topology().Gateways, func(g fsm.Gateway) bool { return n.transit.Excuses(g.ID) })
+}
+
+// excusingNetwork counts a gateway that is handing over as running, whatever gossip says.
+type excusingNetwork struct {
+	locate.Network
+	leases *transit.Leases
+}
+
+func (n excusingNetwork) Alive(id fsm.GatewayID) bool {
+	return n.Network.Alive(id) || n.leases.Excuses(id)
+}
