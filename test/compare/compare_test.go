@@ -16,6 +16,7 @@ func TestTableOfTheComparison(t *testing.T) {
 	}
 	r.add(rowConnectCPU, "HAProxy", 20)
 	r.add(rowConnectCPU, "Turnout", 5)
+	r.add(rowConnectCPU, withoutRing, 10)
 	r.add(rowHandshakeCPU, "HAProxy", 300)
 	r.add(rowHandshakeCPU, "Turnout", 150)
 	r.add(rowPlainMemory, "HAProxy", 3.657) // Turnout's is missing: the row cannot be shown
@@ -23,8 +24,8 @@ func TestTableOfTheComparison(t *testing.T) {
 	var out strings.Builder
 	r.write(&out)
 	for _, line := range []string{
-		"| CPU time per CONNECT → CONNACK → close | 20.0 µs | 5.0 µs | 0.25 | ≤ 0.75 |\n| … per second | 10 900/s (9 000–11 100) | 21 800/s (18 000–22 200) | 2.00 | ≥ 1.15 |\n",
-		"| … CPU for a million | 300.0 s | 150.0 s | 0.50 |  |\n",
+		"| CPU time per CONNECT → CONNACK → close | 20.0 µs | 5.0 µs | 0.25 | ≤ 0.75 | 10.0 µs | 0.50 |\n| … per second | 10 900/s (9 000–11 100) | 21 800/s (18 000–22 200) | 2.00 | ≥ 1.15 | – | – |\n",
+		"| CPU time per TLS handshake + CONNECT | 300 µs | 150 µs | 0.50 | ≤ 1 | – | – |\n",
 		"`make compare COMPARE=quick`", "- a note\n",
 	} {
 		if !strings.Contains(out.String(), line) {

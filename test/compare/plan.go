@@ -10,7 +10,8 @@ import (
 // plan is how much is measured.
 type plan struct {
 	name   string
-	rounds int
+	rounds int           // of memory
+	turns  int           // rounds of throughput
 	window time.Duration // of one throughput figure
 	warmup time.Duration
 	settle time.Duration // sessions are idle this long before memory is read
@@ -22,15 +23,17 @@ type plan struct {
 }
 
 var (
-	fullPlan  = plan{name: "full", rounds: 3, window: 10 * time.Second, warmup: 2 * time.Second, settle: 30 * time.Second, few: 1000, middle: 3000, many: 9000, lone: 10 * time.Second, ports: time.Minute}
-	quickPlan = plan{name: "quick", rounds: 1, window: 4 * time.Second, warmup: time.Second, settle: 3 * time.Second, few: 1000, middle: 3000, many: 9000, lone: 3 * time.Second, ports: 15 * time.Second}
+	fullPlan  = plan{name: "full", rounds: 3, turns: 6, window: 4 * time.Second, warmup: time.Second, settle: 30 * time.Second, few: 1000, middle: 3000, many: 9000, lone: 10 * time.Second, ports: time.Minute}
+	quickPlan = plan{name: "quick", rounds: 1, turns: 1, window: 3 * time.Second, warmup: time.Second, settle: 3 * time.Second, few: 1000, middle: 3000, many: 9000, lone: 3 * time.Second, ports: 15 * time.Second}
 )
 
 const (
 	connectClients = 10_000 // devices that connect and leave, over and over
 	connectFlight  = 100    // of them at a time
 	busySessions   = 500
-	openRate       = 2000 // sessions a second while idle ones are opened, so that both proxies see the same
+	partialRate    = 10_000 // messages a second of the busy sessions together
+	largeSessions  = 50     // that send messages of 64 KiB
+	openRate       = 2000   // sessions a second while idle ones are opened, so that both proxies see the same
 	openRateTLS    = 800
 )
 

@@ -25,6 +25,7 @@ type proxy struct {
 	plain   string // host:port for MQTT
 	tls     string // host:port for MQTT over TLS
 	movable string // the same with tls.hand_over; only Turnout has it
+	noRing  string // why Turnout does not use io_uring
 	log     *tail
 	remove  string // directory to remove at the end
 }
@@ -52,6 +53,7 @@ type starter struct {
 var (
 	haproxyStarter = starter{"HAProxy", (*world).startHAProxy}
 	turnoutStarter = starter{"Turnout", (*world).startTurnout}
+	epollStarter   = starter{withoutRing, (*world).startWithoutRing}
 )
 
 func (p *proxy) pid() int { return p.process.Pid() }
@@ -120,8 +122,19 @@ func (w *world) startTurnout(ctx context.Context) (*proxy, error) {
 	return all[0], nil
 }
 
-// startTurnouts starts gateways that found a cluster together: 1, 3 or 5.
-func (w *world) startTurnouts(ctx context.Context, n int) (all []*proxy, err error) {
+const withoutRing = "Turnout without io_uring"
+
+func (w *world) startWithoutRing(ctx context.Context) (*proxy, error) {
+	all, err := w.startTurnouts(ctx, 1, "io_uring: false")
+	if err != nil {
+		return nil, err
+	}
+	all[0].name = withoutRing
+	return all[0], nil
+}
+
+// startTurnouts starts gateways that found a cluster together: 1, 3 or 5. settings are more lines of their configuration.
+func (w *world) startTurnouts(ctx context.Context, n int, settings ...string) (all []*proxy, err error) {
 	defer func() {
 		if err != nil {
 			for _, p := range all {
@@ -153,7 +166,7 @@ func (w *world) startTurnouts(ctx context.Context, n int) (all []*proxy, err err
 			return all, err
 		}
 		config := filepath.Join(data, "turnout.yaml")
-		if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
+		if err := os.WriteFile(config, []byte(text+strings.Join(settings, "\n")), 0o600); err != nil {
 			return all, fmt.Errorf("write config: %w", err)
 		}
 		if p.process, err = w.start(ctx, w.turnout, p.log, "serve", "--config", config); err != nil {
@@ -192,6 +205,11 @@ func (w *world) prepare(ctx context.Context, p *proxy, api string, first bool) e
 	if err := errors.Join(ended, err); err != nil {
 		return err
 	}
+	status, err := admin.Status(ctx)
+	if err != nil {
+		return err
+	}
+	p.noRing = status.IOReason
 	if first {
 		addresses := map[string]string{}
 		for i, node := range w.nodes {

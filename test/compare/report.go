@@ -31,15 +31,23 @@ var (
 	rowConnectCPU   = &row{"CPU time per CONNECT → CONNACK → close", "µs", 1, "≤ 0.75"}
 	rowConnect      = &row{"… per second", "/s", 0, "≥ 1.15"}
 	rowNoReuse      = &row{"… per second with tcp_tw_reuse=0", "/s", 0, ""}
-	rowPublish      = &row{"QoS 1 round trips, 500 busy sessions", "/s", 0, "≥ 1.1"}
+	rowPublishCPU   = &row{"CPU time per QoS 1 round trip, 500 sessions at full speed", "µs", 1, "≤ 0.5"}
+	rowPublish      = &row{"… per second", "/s", 0, "≥ 1.1"}
 	rowPublishP99   = &row{"… 99th percentile", "ms", 1, "≤ 1"}
-	rowPublishCPU   = &row{"… CPU for a million", "s", 2, ""}
-	rowHandshake    = &row{"TLS handshake + CONNECT", "/s", 0, "≥ 1.2"}
-	rowHandshakeCPU = &row{"… CPU for a million", "s", 1, ""}
+	rowPartialCPU   = &row{"CPU time per round trip at 10 000 a second", "µs", 1, "≤ 0.75"}
+	rowPartialP99   = &row{"… 99th percentile", "ms", 2, ""}
+	rowSingleCPU    = &row{"CPU time per round trip of a single session", "µs", 1, "≤ 1"}
+	rowLargeCPU     = &row{"CPU time per round trip with 64 KiB, 50 sessions", "µs", 1, "≤ 1"}
+	rowLarge        = &row{"… per second", "/s", 0, ""}
+	rowHandshakeCPU = &row{"CPU time per TLS handshake + CONNECT", "µs", 0, "≤ 1"}
+	rowHandshake    = &row{"… per second", "/s", 0, "≥ 1.2"}
 )
 
 // versusRows are the rows in their order.
-var versusRows = []*row{rowPlainMemory, rowTLSMemory, rowMovableTLS, rowConnectCPU, rowConnect, rowNoReuse, rowPublish, rowPublishP99, rowPublishCPU, rowHandshake, rowHandshakeCPU}
+var versusRows = []*row{
+	rowPlainMemory, rowTLSMemory, rowMovableTLS, rowPublishCPU, rowPublish, rowPublishP99, rowPartialCPU, rowPartialP99,
+	rowSingleCPU, rowLargeCPU, rowLarge, rowConnectCPU, rowConnect, rowNoReuse, rowHandshakeCPU, rowHandshake,
+}
 
 // rowKey is a row of one proxy's.
 type rowKey struct {
@@ -83,7 +91,7 @@ func (r *report) err() error { return errors.Join(r.errs...) }
 func (r *report) write(out io.Writer) {
 	fmt.Fprintf(out, "%s\n\n", r.machine())
 	if len(r.values) > 0 {
-		table(out, []string{"figure", "HAProxy", "Turnout", "Turnout / HAProxy", "goal"}, r.versus())
+		table(out, []string{"figure", "HAProxy", "Turnout", "ratio", "goal", "without io_uring", "ratio"}, r.versus())
 	}
 	if r.flat != nil {
 		fmt.Fprintf(out, "One gateway with ever more sessions, %d of them busy. CPU is for a million messages.\n\n", busySessions)
@@ -115,17 +123,24 @@ func (r *report) versus() [][]string {
 		if len(h) == 0 || len(t) == 0 {
 			continue
 		}
-		ratio := "–"
-		if m := median(h); m > 0 {
-			ratio = fmt.Sprintf("%.2f", median(t)/m)
-		}
-		rows = append(rows, []string{row.name, row.cell(h), row.cell(t), ratio, row.wanted})
+		e := r.values[rowKey{row, epollStarter.name}]
+		rows = append(rows, []string{row.name, row.cell(h), row.cell(t), formatRatio(t, h), row.wanted, row.cell(e), formatRatio(e, h)})
 	}
 	return rows
 }
 
+func formatRatio(values, base []float64) string {
+	if len(values) == 0 || median(base) <= 0 {
+		return "–"
+	}
+	return fmt.Sprintf("%.2f", median(values)/median(base))
+}
+
 // cell is the median, and the least and the most where there was more than one round.
 func (r *row) cell(v []float64) string {
+	if len(v) == 0 {
+		return "–"
+	}
 	number := func(f float64) string {
 		if r.digits == 0 {
 			return thousands(f)
@@ -182,9 +197,19 @@ func (r *report) machine() string {
 	if r.plan.name != fullPlan.name {
 		command += " COMPARE=" + r.plan.name
 	}
-	return fmt.Sprintf("`%s`, %s: %s, %d cores, %s; %s (%d threads); %s (`GOMAXPROCS` %d). Rounds: %d; median (least–most); memory after %s idle, as the slope of RssAnon from %s to %s sessions.",
+	return fmt.Sprintf("`%s`, %s: %s, %d cores, %s; %s (%d threads); %s (%d event loops). An empty system call takes %s. Rounds: %d, of memory %d; median (least–most); memory after %s idle, as the slope of RssAnon from %s to %s sessions.",
 		command, r.w.started.Format(time.DateOnly), processor(), runtime.NumCPU(), kernel, firstLine(r.w.haproxy, "-v"), r.w.threads,
-		firstLine(r.w.turnout, "version"), r.w.threads, r.plan.rounds, r.plan.settle, thousands(float64(r.plan.few)), thousands(float64(r.plan.many)))
+		firstLine(r.w.turnout, "version"), r.w.threads, timeSystemCall(), r.plan.turns, r.plan.rounds, r.plan.settle, thousands(float64(r.plan.few)), thousands(float64(r.plan.many)))
+}
+
+// timeSystemCall measures what a batch saves for each of its calls, at least.
+func timeSystemCall() time.Duration {
+	const calls = 100_000
+	began := time.Now()
+	for range calls {
+		unix.Getppid()
+	}
+	return time.Since(began) / calls
 }
 
 func processor() string {

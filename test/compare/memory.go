@@ -7,64 +7,6 @@ import (
 	"time"
 )
 
-// inTurns calls f with each proxy in every round; the rounds take turns in who is first.
-func (w *world) inTurns(f func(round int, s starter) error) error {
-	for round := range w.plan.rounds {
-		order := []starter{haproxyStarter, turnoutStarter}
-		if round%2 == 1 {
-			order[0], order[1] = order[1], order[0]
-		}
-		for _, s := range order {
-			if err := f(round, s); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// measureThroughput measures the three throughputs on a fresh proxy, one proxy at a time.
-func measureThroughput(ctx context.Context, w *world, r *report) error {
-	window := []string{arg("duration", w.plan.window), arg("warmup", w.plan.warmup)}
-	churn := append([]string{arg("clients", connectClients), arg("connections", connectFlight)}, window...)
-	return w.inTurns(func(round int, s starter) error {
-		p, err := s.start(w, ctx)
-		if err != nil {
-			return err
-		}
-		defer p.stop()
-		connects, err := w.run(ctx, "connect", p.plain, []*proxy{p}, churn...)
-		if err != nil {
-			return p.explain(err)
-		}
-		w.progress("round %d, %s: %.0f connects a second %s", round+1, s.name, connects.Rate, connects.failures())
-		publishes, err := w.run(ctx, "publish", p.plain, []*proxy{p}, append([]string{arg("clients", busySessions), arg("qos", 1)}, window...)...)
-		if err != nil {
-			return p.explain(err)
-		}
-		w.progress("round %d, %s: %.0f round trips a second, p99 %.1f ms %s", round+1, s.name, publishes.Rate, publishes.p99()/1000, publishes.failures())
-		handshakes, err := w.run(ctx, "connect", p.tls, []*proxy{p}, append([]string{arg("tls", true)}, churn...)...)
-		if err != nil {
-			return p.explain(err)
-		}
-		w.progress("round %d, %s: %.0f connects over TLS a second %s", round+1, s.name, handshakes.Rate, handshakes.failures())
-
-		r.add(rowConnect, s.name, connects.Rate)
-		r.add(rowConnectCPU, s.name, connects.cpu())
-		r.add(rowPublish, s.name, publishes.Rate)
-		r.add(rowPublishP99, s.name, publishes.p99()/1000)
-		r.add(rowPublishCPU, s.name, publishes.cpu())
-		r.add(rowHandshake, s.name, handshakes.Rate)
-		r.add(rowHandshakeCPU, s.name, handshakes.cpu())
-		for what, result := range map[string]*result{"connect": connects, "publish": publishes, "connect over TLS": handshakes} {
-			if f := result.failures(); f != "" {
-				r.note("%s, round %d, %s: of %d operations failed: %s", s.name, round+1, what, result.Operations, f)
-			}
-		}
-		return nil
-	})
-}
-
 // measureMemory reads the memory of idle sessions. Both proxies hold theirs at the same time, since memory does not compete, and the plain
 // and the TLS sessions one after the other, each on fresh processes.
 func measureMemory(ctx context.Context, w *world, r *report) error {

@@ -1,0 +1,85 @@
+package main
+
+import (
+	"context"
+	"slices"
+)
+
+// workload is a load that each proxy gets, and the rows that show the result. A nil row is not shown.
+type workload struct {
+	mode           string
+	args           []string
+	overTLS        bool
+	cpu, rate, p99 *row
+}
+
+func listWorkloads() []workload {
+	churn := []string{arg("clients", connectClients), arg("connections", connectFlight)}
+	publish := func(sessions int, more ...string) []string {
+		return append(more, arg("clients", sessions), arg("qos", 1))
+	}
+	return []workload{
+		{"connect", churn, false, rowConnectCPU, rowConnect, nil},
+		{"publish", publish(busySessions), false, rowPublishCPU, rowPublish, rowPublishP99},
+		{"publish", publish(busySessions, arg("rate", partialRate)), false, rowPartialCPU, nil, rowPartialP99},
+		{"publish", publish(1), false, rowSingleCPU, nil, nil},
+		{"publish", publish(largeSessions, arg("size", 64<<10)), false, rowLargeCPU, rowLarge, nil},
+		{"connect", churn, true, rowHandshakeCPU, rowHandshake, nil},
+	}
+}
+
+// measureThroughput gives each load to one proxy right after the other, because the speed of a virtual machine drifts.
+// Each round has fresh processes, and another proxy comes first.
+func measureThroughput(ctx context.Context, w *world, r *report) error {
+	order := []starter{haproxyStarter, turnoutStarter, epollStarter}
+	for round := range w.plan.turns {
+		if err := measureRound(ctx, w, r, round, order); err != nil {
+			return err
+		}
+		order = slices.Concat(order[1:], order[:1])
+	}
+	return nil
+}
+
+func measureRound(ctx context.Context, w *world, r *report, round int, order []starter) error {
+	var proxies []*proxy
+	for _, s := range order {
+		p, err := s.start(w, ctx)
+		if err != nil {
+			return err
+		}
+		defer p.stop()
+		if round == 0 && p.name == turnoutStarter.name && p.noRing != "" {
+			r.note("Both columns of Turnout were measured without io_uring: %s.", p.noRing)
+		}
+		proxies = append(proxies, p)
+	}
+	for _, load := range listWorkloads() {
+		for _, p := range proxies {
+			if err := load.measure(ctx, w, r, round, p); err != nil {
+				return p.explain(err)
+			}
+		}
+	}
+	return nil
+}
+
+func (l workload) measure(ctx context.Context, w *world, r *report, round int, p *proxy) error {
+	target := p.plain
+	if l.overTLS {
+		target = p.tls
+	}
+	args := append([]string{arg("tls", l.overTLS), arg("duration", w.plan.window), arg("warmup", w.plan.warmup)}, l.args...)
+	got, err := w.run(ctx, l.mode, target, []*proxy{p}, args...)
+	if err != nil {
+		return err
+	}
+	w.progress("round %d, %s: %s: %.1f µs", round+1, p.name, l.cpu.name, got.cpu())
+	r.add(l.cpu, p.name, got.cpu())
+	r.add(l.rate, p.name, got.Rate)
+	r.add(l.p99, p.name, got.p99()/1000)
+	if f := got.failures(); f != "" {
+		r.note("%s, round %d, %s: of %d operations failed: %s", p.name, round+1, l.cpu.name, got.Operations, f)
+	}
+	return nil
+}
