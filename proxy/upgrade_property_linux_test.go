@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/tls"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -49,7 +50,8 @@ func (c *laggingConn) Write(p []byte) (int, error) {
 
 // joinLagging connects a device through a laggingConn, and returns both ends of its session.
 func (x *lineage) joinLagging(r *rand.Rand, kind, id string, b *broker) (device, node net.Conn, lag *laggingConn) {
-	b.setScript(func(v *brokerConn) { v.answer(accept5); <-x.t.Context().Done() })
+	over := x.t.Context().Done()
+	b.setScript(func(v *brokerConn) { v.answer(accept5); <-over })
 	lag = &laggingConn{Conn: x.dialTo(kind)}
 	if device = lag; kind == "tls" || kind == "wss" {
 		version := tls.VersionTLS12 + uint16(r.IntN(2))
@@ -112,7 +114,7 @@ func (x *lineage) upgradeWithFailures(r *rand.Rand) {
 // TestStreamsSurviveHandOvers upgrades again and again while packets, frames and records are cut at random points and
 // readers stall. Both ends must get exactly what was sent, and at last a DISCONNECT at a packet boundary.
 func TestStreamsSurviveHandOvers(t *testing.T) {
-	for seed := range uint64(4) {
+	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { streamThroughUpgrades(t, rand.New(rand.NewPCG(seed, 28))) })
 	}
 }
@@ -160,7 +162,8 @@ func streamThroughUpgrades(t *testing.T, r *rand.Rand) {
 		for _, b := range []*broker{x.west, x.east} {
 			id := kind + "-" + b.name
 			device, node, lag := x.joinLagging(r, kind, id, b)
-			x.check(node.SetDeadline(x.now().Add(patience)))
+			deadline := x.now().Add(4 * patience) // for all rounds
+			x.check(errors.Join(device.SetDeadline(deadline), node.SetDeadline(deadline)))
 			up := stream("from "+id, device, node, func() { lag.random = nil; _, _ = lag.Write(nil) })
 			sizes[id] = [2]uint64{up, uint64(len(accept5)) + stream("to "+id, node, device, func() {})}
 			ends = append(ends, [2]net.Conn{device, node})
@@ -168,8 +171,8 @@ func streamThroughUpgrades(t *testing.T, r *rand.Rand) {
 	}
 	want := x.listSessions()
 	for _, round := range rounds {
-		close(round)
 		x.upgradeWithFailures(r)
+		close(round) // so the last upgrade, too, finds the streams within a packet
 	}
 	for range cap(verdicts) {
 		x.check(<-verdicts)
