@@ -70,6 +70,11 @@ func TestTablesOfOtherSystems(t *testing.T) {
 		{"DeviceId  On\n--------  --\nä 1       no\nfar-too-long  no\n", "", "ä 1", "line 4, : the row is not aligned"},
 		{"THINGS\tarn:aws:iot:r:1:thing/a:1\ta:1\t1\nATTRIBUTES\tx\nNEXTTOKEN\ty\n", "", "a:1", "line 3, : the line is not"},
 		{"Client(a,1, username=u, keepalive=60)\n", "", "a,1", "clientid"},
+		{"$ emqx ctl clients list\nClient(a, username=u)\n", "", "a", "line 1, : the line is not a device as emqx"},
+		{"Plant 7\n\nTHINGS\tarn:aws:iot:r:1:thing/a\ta\t1\n", "", "a", "line 1, : the line is not a device as aws"},
+		{"THINGS;arn:aws:iot:r:1:thing/a;a;1\nATTRIBUTES;x\n;;;\nb\n", "", "a", "line 4, : the line is not"},
+		{`"THINGS","arn:aws:iot:r:1:thing/a","a","1"`, "", "a", "thingName"},
+		{"kind,arn,name,cluster\nTHINGS,arn:aws:iot:r:1:thing/a,b,west\n", "name", "b>west", `"kind", "arn"`},
 	} {
 		wantImport(t, c.text, Options{KeyColumn: c.column}, c.sent, c.said)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -20,7 +21,9 @@ type printout struct {
 var printouts = []printout{
 	{
 		"aws iot list-things", "thingName",
-		regexp.MustCompile(`^THINGS\s+arn:\S*?:thing/(\S+)\s`), regexp.MustCompile(`^(ATTRIBUTES\s|$)`),
+		// A spreadsheet may have replaced the tabs and added quotes. Thing names contain none of these.
+		regexp.MustCompile(`^"?THINGS[\s",;]+arn:\S*?:thing/([^\s",;]+)[\s",;]`),
+		regexp.MustCompile(`^("?ATTRIBUTES[\s",;]|[\s",;]*$)`),
 	},
 	{
 		"emqx ctl clients list", "clientid",
@@ -40,7 +43,8 @@ type lineSplitter func(text string) (cells []string, wrong string)
 // openPrinted recognizes what command lines print for people.
 func (l *List) openPrinted(top tableTop) (recognized bool, err error) {
 	for _, p := range printouts {
-		if p.device.MatchString(strings.TrimSpace(top.firstLine())) {
+		// Any line counts, so that a prompt or a title above the devices is reported as the problem.
+		if slices.ContainsFunc(top.lines, p.isDevice) {
 			return true, l.adoptPrinted([]string{p.title}, 0, p.splitLine)
 		}
 	}
@@ -54,6 +58,8 @@ func (l *List) openPrinted(top tableTop) (recognized bool, err error) {
 	}
 	return false, nil
 }
+
+func (p printout) isDevice(text string) bool { return p.device.MatchString(strings.TrimSpace(text)) }
 
 func (p printout) splitLine(text string) (cells []string, wrong string) {
 	text = strings.TrimSpace(text)
