@@ -15,6 +15,7 @@ const abandonShare = time.Second
 func (n *Node) Abandon() {
 	n.draining.Store(true)
 	n.stopping.Store(true)
+	n.upgrader.Process.Sockets.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), abandonShare)
 	defer cancel()
 	if err := n.gateway.Close(ctx); err != nil {

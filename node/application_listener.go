@@ -15,7 +15,8 @@ func (n *Node) newApplicationServer(o Options) (*application.Server, error) {
 	return application.New(application.Options{
 		Tables: n.tables, Log: n.peer, Router: n.router, Dial: n.gateway.Brokers().ConnectAs,
 		AskGateways: n.fleet.ExchangeClaims, ConnectWait: c.EffectiveConnectWait(), ConnectTimeout: c.ConnectTimeout,
-		MaxConnectBytes: c.MaxConnectBytes, Listen: o.Listen, Logger: o.Logger.With("part", "applications"),
+		MaxConnectBytes: c.MaxConnectBytes, Listen: n.upgrader.applicationGate.Wrap(o.Listen),
+		Logger:     o.Logger.With("part", "applications"),
 		Registerer: o.Registerer,
 	})
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/registry"
+	"github.com/turnout-mqtt/turnout/node/upgrade"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 	"github.com/turnout-mqtt/turnout/node/webhook"
 	"github.com/turnout-mqtt/turnout/proxy"
@@ -36,6 +37,7 @@ type Config struct {
 	Upstream     driver.Config   `yaml:"upstream"`
 	Bootstrap    BootstrapConfig `yaml:"bootstrap"`
 	Shutdown     ShutdownConfig  `yaml:"shutdown"`
+	Upgrade      upgrade.Config  `yaml:"upgrade"`
 	Backup       BackupConfig    `yaml:"backup"`
 	Webhook      webhook.Config  `yaml:"webhook"`
 	Registry     registry.Config `yaml:"registry"`
@@ -77,6 +79,7 @@ func DefaultConfig() Config {
 		API:       api.DefaultConfig(),
 		Peer:      peer.DefaultConfig(),
 		Shutdown:  ShutdownConfig{CloseRate: 500, Timeout: 25 * time.Second},
+		Upgrade:   upgrade.Config{Timeout: upgrade.DefaultTimeout, KeepPID: "auto"},
 		Backup:    BackupConfig{Every: 24 * time.Hour, Keep: 7},
 		Bootstrap: BootstrapConfig{Identity: "{client_id}", Unknown: PolicyConfig{Policy: fsm.PolicyRefuse}},
 		Webhook:   webhook.DefaultConfig(),
@@ -198,6 +201,7 @@ func (c *Config) Validate() error {
 		wrong(!slices.Contains([]string{fsm.PolicyRefuse, fsm.PolicyCluster, fsm.PolicyWeighted}, seed.Unknown.Kind),
 			"bootstrap.unknown.policy: must be refuse, cluster or weighted; turnout policy set has the others, once the gateways run")
 	}
+	errs = append(errs, c.Upgrade.Validate())
 	s := c.Shutdown
 	wrong(s.Delay < 0 || s.Delay > 5*time.Minute, "shutdown.delay: must be 0s to 5m")
 	wrong(s.CloseRate < 1 || s.CloseRate > 100_000, "shutdown.close_rate: must be 1 to 100000 sessions per second")

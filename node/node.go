@@ -27,6 +27,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/registry"
 	"github.com/turnout-mqtt/turnout/node/retained"
 	"github.com/turnout-mqtt/turnout/node/transit"
+	"github.com/turnout-mqtt/turnout/node/upgrade"
 	"github.com/turnout-mqtt/turnout/node/upstream"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 	"github.com/turnout-mqtt/turnout/node/webhook"
@@ -45,6 +46,7 @@ type Options struct {
 	Listen     listen.Func           // supplies all listening sockets except those of gossip; nil: bind new ones
 	Brokers    []string              // "host:port" of the nodes of the cluster "default"; may be empty
 	Loops      int                   // event loops for devices; 0: GOMAXPROCS
+	Process    *upgrade.Process      // replaces Listen; nil: the gateway cannot be upgraded
 }
 
 // Node is one gateway.
@@ -81,6 +83,7 @@ type Node struct {
 	applications applications.Overview
 	transit      transit.Transit
 	resumed      chan struct{} // signalled after a failed upgrade
+	upgrader     upgrader
 
 	duties context.CancelFunc // ends the leader duties; nil before Open
 	wg     sync.WaitGroup     // of the duties
@@ -104,9 +107,11 @@ func New(c Config, o Options) (*Node, error) {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	n := &Node{config: c, log: o.Logger, tables: fsm.New(), drained: make(chan struct{})}
+	n.prepareUpgrades(&o)
 	n.fleet, n.takeover = fleet.New(n.tables, n.Drain), fleet.NewTakeover(n.tables)
 	calls := n.fleet.Calls()
 	maps.Copy(calls, n.takeover.Calls())
+	maps.Copy(calls, fleet.ServeUpgrades(n))
 	maps.Copy(calls, fleet.ServeClaims(n.answerClaim))
 	n.directory = directory.New()
 	n.fleet.UseDirectory(n.directory)
@@ -218,10 +223,11 @@ func New(c Config, o Options) (*Node, error) {
 		Applications: &n.applications,
 		Config:       c.API, Tables: n.tables, Proposer: n.peer, Gateways: gateways{n.tables, n.peer.Status, n.ready, n.fleet.NodeFailures, o.Release, n.gateway.Sessions, n.gateway.Engine}, Router: router{n.gateway, n.tables},
 		Commander: n.commands, Sessions: n.fleet, Drainer: n.fleet, Freshness: n.peer, NodeFailures: n.fleet, Alarms: n.fleet, Certificates: n.fleet, Connections: n.fleet, Events: n.fleet, Series: n.fleet, Snapshots: snapshots{n.peer}, Remover: n.peer, CheckIdentity: checkIdentity, Ready: n.ready,
-		Logger: part("api"), Audit: o.Logger.With("part", "audit"), Registerer: o.Registerer, Gatherer: o.Gatherer, Listen: o.Listen,
+		Logger: part("api"), Audit: o.Logger.With("part", "audit"), Registerer: o.Registerer, Gatherer: o.Gatherer,
+		Listen:         n.upgrader.apiGate.Wrap(o.Listen),
 		Adopter:        n.newAdopter(),
 		ClusterChecker: checker{upstream.NewChecker(guard)}, StoredSessions: storedSessions{commander: n.commander, tables: n.tables, fleet: n.fleet}, Rules: rules{n.tables}, Moves: n.moves,
-		Inviter: n.invites,
+		Inviter: n.invites, Upgrader: fleet.Upgrader{Asker: n.peer},
 		DataDir: c.DataDir, FleetHealth: n.fleet, RuleEffects: rules{n.tables},
 	})
 	if err != nil {
@@ -233,7 +239,11 @@ func New(c Config, o Options) (*Node, error) {
 
 // Open starts the gateway. It returns when every port is bound, which may be long before there is a leader: the listeners for devices open once
 // the tables have what was on disk. When it fails, Close must still be called.
+// In a successor, Open returns when it has taken over.
 func (n *Node) Open(ctx context.Context) error {
+	if old := n.upgrader.Process.Predecessor; old != nil {
+		return (&incoming{n: n, old: old}).takeOver(ctx)
+	}
 	if err := n.peer.Open(ctx); err != nil {
 		return fmt.Errorf("open peer: %w", err)
 	}
@@ -244,15 +254,31 @@ func (n *Node) Open(ctx context.Context) error {
 	if err := n.peer.Recall(ctx); err != nil { // or devices would be routed by older tables than before the restart
 		return err
 	}
+	duties, err := n.openListeners(ctx)
+	if err == nil {
+		n.startFileWriters(duties)
+	}
+	return err
+}
+
+// startFileWriters starts the tasks that change files in the data directory. A successor does so only after the commit.
+// Migrations of stored data belong here too.
+func (n *Node) startFileWriters(duties context.Context) {
+	n.wg.Go(func() { n.applyBrokers(duties) })
+	n.wg.Go(func() { n.invites.keepRenewed(duties) })
+}
+
+// openListeners begins to serve devices and applications, and starts the background tasks. It returns their context.
+func (n *Node) openListeners(ctx context.Context) (context.Context, error) {
 	duties, cancel := context.WithCancel(context.Background())
 	n.duties = cancel
 	n.startDirectory(duties)
 	n.startApplicationDuties(duties)
 	if err := n.gateway.Open(ctx); err != nil {
-		return err
+		return nil, err
 	}
 	if err := n.openApplicationListeners(ctx); err != nil {
-		return err
+		return nil, err
 	}
 	n.serving.Store(true)
 	n.wg.Go(func() { n.fleet.RememberSeries(duties, newFigures(n.gateway.Figures, n.tables.Index).sample) })
@@ -263,8 +289,6 @@ func (n *Node) Open(ctx context.Context) error {
 	n.wg.Go(func() { n.registry.Run(duties) })
 	n.wg.Go(func() { n.files.Run(duties, n.look, func() { n.judgeFiles(time.Now()) }) })
 	n.wg.Go(func() { n.watchPorts(duties) })
-	n.wg.Go(func() { n.applyBrokers(duties) })
-	n.wg.Go(func() { n.invites.keepRenewed(duties) })
 	if n.config.Backup.Dir != "" {
 		n.wg.Go(func() { n.peer.RunWhileLeader(duties, n.backups.run) })
 	}
@@ -286,7 +310,7 @@ func (n *Node) Open(ctx context.Context) error {
 			}
 		})
 	})
-	return nil
+	return duties, nil
 }
 
 // Reload reads again what can change while the gateway runs: the API's tokens and certificates, the certificates of listeners and for brokers, the

@@ -9,6 +9,9 @@ func (n *Node) Ready() bool { return len(n.ready()) == 0 }
 func (n *Node) ready() []string {
 	var why []string
 	switch {
+	case n.replaced.Load(): // a late request; the gateway goes on in the successor
+	case n.upgrader.stranded.Load():
+		why = append(why, "the gateway has not recovered from a failed upgrade; see its log")
 	case n.stopping.Load():
 		why = append(why, "the gateway is stopping")
 	case n.draining.Load():

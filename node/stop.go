@@ -29,11 +29,25 @@ const (
 // Close stops the gateway: devices first, peers last. The gateway reports at once that it is not ready. After shutdown.delay it closes the
 // listeners, then the sessions at shutdown.close_rate, while the API still answers, and then everything else. ctx and shutdown.timeout limit the
 // whole; sessions that are left shortly before the end are cut off. Close may be called again.
+//
+// Close rolls a running upgrade back. If the successor may have sessions, Close completes it and stops the successor too.
 func (n *Node) Close(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, n.config.Shutdown.Timeout) // including the end of an upgrade
+	defer cancel()
+	n.draining.Store(true)
+	n.upgrader.Close()
+	if next := n.Successor(); next != nil {
+		_ = next.Stop() // fails if it has ended
+	}
+	return n.closeParts(ctx)
+}
+
+func (n *Node) closeParts(ctx context.Context) error {
 	n.once.Do(func() {
 		ctx, cancel := context.WithTimeout(ctx, n.config.Shutdown.Timeout)
 		defer cancel()
 		n.draining.Store(true)
+		n.upgrader.Process.Sockets.Close()
 		if n.serving.Load() {
 			n.releaseDevices(ctx)
 		}
@@ -44,6 +58,10 @@ func (n *Node) Close(ctx context.Context) error {
 		requests, cancel := context.WithTimeout(ctx, requestsShare)
 		defer cancel()
 		errs := []error{n.gateway.Close(ctx), n.api.Close(requests)}
+		if next := n.Successor(); next != nil {
+			defer next.Close()
+			n.finishParts(ctx)
+		}
 		if n.duties != nil {
 			n.duties()
 			n.awaitDuties(ctx)
@@ -87,6 +105,9 @@ func (n *Node) releaseDevices(ctx context.Context) {
 		defer cancel()
 	}
 	s := n.config.Shutdown
+	if n.replaced.Load() { // the devices should come back to this gateway
+		s.Delay, s.ServerReference = 0, ""
+	}
 	n.log.Info("draining", "delay", s.Delay, "close_rate", s.CloseRate, "timeout", s.Timeout)
 	if s.Delay > 0 {
 		delay := time.NewTimer(s.Delay)

@@ -11,12 +11,15 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/turnout-mqtt/turnout/node/upgrade"
 )
 
 // app is everything a verb may touch of the world outside; a test gives its own.
 type app struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
+	args           []string // as os.Args; nil: a gateway cannot be upgraded
 	environ        []string // as os.Environ
 	release        string
 	columns        int                               // of the terminal; 0: found from stdout
@@ -24,6 +27,7 @@ type app struct {
 	pause          time.Duration                     // between two questions about progress; 0: followPause
 	loops          int                               // event loops of a gateway; 0: GOMAXPROCS
 
+	process *upgrade.Process // set by serve
 	conn    connection
 	output  string // outputTable or outputJSON
 	started bool   // the command line was understood and a verb runs

@@ -26,6 +26,7 @@ var release = "unknown"
 func main() {
 	a := &app{
 		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr,
+		args:    os.Args,
 		environ: os.Environ(),
 		release: releaseOf(release),
 		signals: notify,
@@ -38,6 +39,6 @@ func main() {
 // notify begins to deliver the signals that mean something to a gateway; the returned function ends it.
 func notify() (<-chan os.Signal, func()) {
 	signals := make(chan os.Signal, 4)
-	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGUSR2)
 	return signals, func() { signal.Stop(signals) }
 }

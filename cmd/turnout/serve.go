@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/turnout-mqtt/turnout/node"
+	"github.com/turnout-mqtt/turnout/node/upgrade"
 )
 
 // killSlack is how long over shutdown.timeout a stop may take before it is given up. With the default timeout the whole is below the 30 s that
@@ -32,6 +33,7 @@ func (a *app) serveCommand() *cobra.Command {
 		Short: "Run a gateway",
 		Long: `Run a gateway until SIGTERM, SIGINT or a drain through the API. Then it reports that it is not ready, waits for shutdown.delay, closes its
 sessions at shutdown.close_rate, and exits. A second signal stops it at once. SIGHUP makes it read certificates, keys and tokens again.
+SIGUSR2 hands listeners and sessions to the program that is now at its path, like turnout gateway upgrade.
 
 Flags override the environment, and the environment overrides the file. Every key of the file has a variable: for peer.expect it is
 TURNOUT_PEER__EXPECT. Without --config, the gateway reads the file in TURNOUT_CONFIG.
@@ -45,14 +47,23 @@ With --broker, no file is needed: the brokers become the nodes of the cluster "d
 	load := a.configFlags(c)
 	container := c.Flags().Bool("container", false, "unless the admin API is configured, open it to other hosts and protect it with a token that is created at the first start")
 	brokerFlags := c.Flags().StringSlice("broker", nil, "`ADDRESS` of a broker for the devices; may be repeated")
+	takeOver := c.Flags().Bool(upgrade.Flag, false, "take over from the gateway that started this process")
+	c.Flag(upgrade.Flag).Hidden = true
 	c.RunE = a.verb(func(ctx context.Context, _ []string) error {
+		a.process = upgrade.NewProcess(a.args, a.environ)
+		if *takeOver {
+			if err := a.process.Inherit(a.release); err != nil {
+				return err
+			}
+			load = a.checkAsSuccessor(c.Flag("config").Value.String(), load)
+		}
 		brokers, err := parseBrokers(*brokerFlags)
 		if err != nil {
-			return err
+			return a.refuseTakeOver(err)
 		}
 		cfg, err := a.configureServe(ctx, c, load, brokers, *container)
 		if err != nil {
-			return err
+			return a.refuseTakeOver(err)
 		}
 		return a.serve(ctx, cfg, brokers)
 	})
@@ -132,16 +143,32 @@ func overlay(environ, assignments []string) []string {
 func (a *app) serve(ctx context.Context, cfg node.Config, brokers []string) error {
 	signals, unnotify := a.signals()
 	defer unnotify()
+	wait, err := a.runGateway(ctx, cfg, brokers, signals)
+	if wait == nil {
+		return err
+	}
+	if err != nil {
+		cfg.Log.Logger(a.stderr).Warn("the old process did not stop cleanly", "error", err)
+	}
+	return wait()
+}
+
+// runGateway returns when the gateway no longer runs in this process, so that its memory can be freed. If wait is not
+// nil, the process must outlive its successor.
+func (a *app) runGateway(
+	ctx context.Context, cfg node.Config, brokers []string, signals <-chan os.Signal,
+) (wait func() error, err error) {
 	log := cfg.Log.Logger(a.stderr)
 	registry, err := newRegistry()
 	if err != nil {
-		return err
+		return nil, a.refuseTakeOver(err)
 	}
 	n, err := node.New(cfg, node.Options{
 		Logger: log, Registerer: registry, Gatherer: registry, Release: a.release, Brokers: brokers, Loops: a.loops,
+		Process: a.process,
 	})
 	if err != nil {
-		return err
+		return nil, a.refuseTakeOver(err)
 	}
 
 	var heap sync.WaitGroup
@@ -163,9 +190,10 @@ func (a *app) serve(ctx context.Context, cfg node.Config, brokers []string) erro
 				err = fmt.Errorf("%w; another program has this port: stop it, or change the address in the configuration", err)
 			}
 			if err != nil {
-				return errors.Join(err, stop.close(n, nil, signals))
+				return nil, errors.Join(err, stop.close(n, nil, signals))
 			}
 			serving, opened = true, nil
+			a.process.ReportServing()
 			fmt.Fprintln(a.stdout, banner(cfg.Name, n.Addresses()))
 			checkReady = time.Tick(readyPoll)
 			continue
@@ -176,6 +204,10 @@ func (a *app) serve(ctx context.Context, cfg node.Config, brokers []string) erro
 			}
 			continue
 		case sig := <-signals:
+			if sig == syscall.SIGUSR2 {
+				_, _ = n.StartUpgrade() // it logs a refusal
+				continue
+			}
 			if sig == syscall.SIGHUP {
 				if serving {
 					reload(n, log)
@@ -183,6 +215,8 @@ func (a *app) serve(ctx context.Context, cfg node.Config, brokers []string) erro
 				continue
 			}
 			log.Info("stopping", "signal", sig.String())
+		case <-n.Replaced():
+			return retireProcess(n, stop, signals)
 		case <-n.Drained():
 			log.Info("stopping", "why", "drain")
 			stop.signals = 1 // the first one asks for what is under way
@@ -191,7 +225,11 @@ func (a *app) serve(ctx context.Context, cfg node.Config, brokers []string) erro
 		if !serving {
 			cancelOpen()
 		}
-		return stop.close(n, opened, signals)
+		err := stop.close(n, opened, signals)
+		if next := n.Successor(); next != nil && !errors.Is(err, errForced) { // it stops too; a supervisor must not cut that short
+			wait = func() error { return next.Supervise(signals) }
+		}
+		return wait, err
 	}
 }
 
@@ -217,7 +255,7 @@ type closing struct {
 }
 
 // close stops n, which bounds that itself. A start that is still under way (opened, nil when there is none) has to give up first. A further
-// signal, other than SIGHUP, ends the wait with errForced. The process ends behind it, whatever is left then is abandoned.
+// signal, other than SIGHUP and SIGUSR2, ends the wait with errForced. The process ends behind it, whatever is left then is abandoned.
 func (s closing) close(n closer, opened <-chan error, signals <-chan os.Signal) error {
 	closed := make(chan error, 1)
 	go func() {
@@ -237,7 +275,7 @@ func (s closing) close(n closer, opened <-chan error, signals <-chan os.Signal) 
 			return fmt.Errorf("the gateway did not stop within %s", s.limit)
 		case sig := <-signals:
 			switch {
-			case sig == syscall.SIGHUP:
+			case sig == syscall.SIGHUP || sig == syscall.SIGUSR2:
 			case s.signals > 0:
 				s.signals--
 			default:

@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/turnout-mqtt/turnout/node"
+	"github.com/turnout-mqtt/turnout/node/upgrade"
 )
 
 // imageVariable is set by the Dockerfile. Arguments of docker run replace the image's command with its --container.
@@ -48,12 +49,16 @@ func (a *app) configureServe(
 		if len(cfg.Upstream.Allow) == 0 && slices.ContainsFunc(brokers, onLoopback) {
 			cfg.Upstream.Allow = []string{"0.0.0.0/0", "::/0"} // the default, and loopback
 		}
+		var old upgrade.Gateway
+		if a.process.Predecessor != nil {
+			old = a.process.Predecessor.Gateway
+		}
 		if !configuresAPI(c, a.environ) {
-			avoidTakenPort(&cfg.API.Address)
+			avoidTakenPort(&cfg.API.Address, old.APIAddress)
 		}
 		if !cfg.Peer.AutoTLS && !c.Flags().Changed("peer") && !a.hasVariable("PEER__") {
-			avoidTakenPort(&cfg.Peer.Address)
-			avoidTakenPort(&cfg.Peer.GossipAddress)
+			avoidTakenPort(&cfg.Peer.Address, old.PeerAddress)
+			avoidTakenPort(&cfg.Peer.GossipAddress, old.GossipAddress)
 		}
 	}
 	err = cfg.PrepareTLS(ctx, a.environ)
@@ -96,7 +101,12 @@ func (a *app) userDataDir() string {
 }
 
 // avoidTakenPort changes an address to any free port if another program listens there.
-func avoidTakenPort(address *string) {
+// A successor keeps the choice of the old process instead.
+func avoidTakenPort(address *string, inherited string) {
+	if inherited != "" {
+		*address = inherited
+		return
+	}
 	l, err := net.Listen("tcp", *address)
 	if err == nil {
 		l.Close()

@@ -175,8 +175,12 @@ func (s *Successor) OfferBatch(state []byte, files []int) error {
 	return s.send(context.Background(), message{askBatch, state, files})
 }
 
-// StartBatch gives the offered sessions away, whatever the outcome.
-func (s *Successor) StartBatch() error { return s.sendData(askGo, nil) }
+// StartBatch gives the offered sessions away, whatever the outcome. release lets go of them here. It runs before "go"
+// is sent, so that the keys of a session are never usable in both processes.
+func (s *Successor) StartBatch(release func()) error {
+	release()
+	return s.sendData(askGo, nil)
+}
 
 // Ping reports whether the successor still answers.
 func (s *Successor) Ping() error { return s.sendData(askPing, nil) }
