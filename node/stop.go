@@ -61,11 +61,14 @@ func (n *Node) closeParts(ctx context.Context) error {
 		if next := n.Successor(); next != nil {
 			defer next.Close()
 			n.finishParts(ctx)
+		} else if n.serving.Load() {
+			_ = n.awaitParts(ctx) // without the last reports of a predecessor, this stop counts as a crash
 		}
 		if n.duties != nil {
 			n.duties()
 			n.awaitDuties(ctx)
 		}
+		n.transit.Close()
 		n.registry.Close()
 		n.ledger.Close()
 		n.retained.Close()

@@ -53,7 +53,7 @@ func (o *outgoing) awaitPredecessor(ctx context.Context) error {
 	}
 	select {
 	case <-old.Gone():
-		return nil
+		return o.n.awaitParts(ctx)
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	case <-time.After(o.n.config.Shutdown.Timeout + goodbyeShare):

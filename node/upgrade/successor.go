@@ -214,7 +214,8 @@ func (s *Successor) request(ctx context.Context, m message) ([]byte, error) {
 		return nil, err
 	}
 	// Not Close: the successor would take that for a crash of this process.
-	defer context.AfterFunc(ctx, func() { _ = s.channel.CloseRead() })()
+	keepOpen := context.AfterFunc(ctx, func() { _ = s.channel.CloseRead() })
+	defer keepOpen()
 	_ = s.channel.SetDeadline(time.Now().Add(s.timeout))
 	err := s.channel.writeMessage(m)
 	for err == nil {
@@ -225,7 +226,10 @@ func (s *Successor) request(ctx context.Context, m message) ([]byte, error) {
 		closeDescriptors(reply.files)
 		switch reply.name {
 		case replyOK:
-			return reply.data, nil
+			if keepOpen() {
+				return reply.data, nil
+			}
+			err = ctx.Err()
 		case replyError:
 			return nil, Refusal(reply.data)
 		case replyProgress:
