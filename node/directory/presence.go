@@ -156,6 +156,8 @@ func (p *presence) advance(now time.Time) {
 			d.gone = [2]bool{}
 			p.streams.sendRecord(kindQuery, &d.record)
 			room--
+		case d.number == inheritedNumber && !backlog.Inheriting:
+			d.number = backlog.Last
 		case d.number <= backlog.Done:
 			p.dropDeparture(d)
 		}

@@ -17,10 +17,12 @@ type Reporter interface {
 
 // Backlog is the state of a Reporter's queue.
 type Backlog struct {
-	Done      uint64 // events up to this number have left the queue
-	Room      int    // how many events to add now, of those that can wait
-	Overflows uint64 // how often events were dropped for lack of room
-	Failing   bool   // the receiver did not take the last request
+	Done       uint64 // events up to this number have left the queue
+	Room       int    // how many events to add now, of those that can wait
+	Overflows  uint64 // how often events were dropped for lack of room
+	Failing    bool   // the receiver did not take the last request
+	Last       uint64 // the number of the latest event
+	Inheriting bool   // the events of the old process of an upgrade are still to be queued
 }
 
 // Device describes the begin or the end of a session.

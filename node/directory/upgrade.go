@@ -2,6 +2,7 @@ package directory
 
 import (
 	"context"
+	"math"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -46,7 +47,12 @@ type lastPresence struct {
 	ResetReason string                  `cbor:"5,keyasint,omitempty"`
 	CutOff      bool                    `cbor:"6,keyasint,omitempty"`
 	Repaired    bool                    `cbor:"7,keyasint,omitempty"`
+	// Queued have their offline events in the queue that the Reporter passes on. An overflow or a crash may lose those.
+	Queued []Departure `cbor:"8,keyasint,omitempty"`
 }
+
+// inheritedNumber stands for the number that an event of the old process gets in this one.
+const inheritedNumber = math.MaxUint64
 
 // handOver is the publisher's state during an upgrade. It is zero at other times.
 type handOver struct {
@@ -114,7 +120,7 @@ func (p *publisher) describePresence() lastPresence {
 	if pr == nil {
 		return lastPresence{}
 	}
-	pr.readBacklog(time.Now())
+	backlog := pr.readBacklog(time.Now())
 	out := lastPresence{
 		Quiet: map[session.Moment]bool{}, Repeating: !pr.repeatAt.IsZero(), Repeated: pr.repeated,
 		ResetReason: pr.resetReason, CutOff: pr.cutOff, Repaired: p.streams.repaired,
@@ -126,8 +132,10 @@ func (p *publisher) describePresence() lastPresence {
 		out.Quiet[s.Begun] = true
 	}
 	for d := range pr.departures.all {
-		if d.number == 0 { // the Reporter passes on its queue
+		if d.number == 0 {
 			out.Departures = append(out.Departures, pr.exportDeparture(d))
+		} else if d.number > backlog.Done {
+			out.Queued = append(out.Queued, pr.exportDeparture(d))
 		}
 	}
 	return out
@@ -247,7 +255,13 @@ func (d *Directory) inheritPresence(last *lastPresence) {
 			ended.flags |= flagRepeated
 		}
 	}
-	d.awaitDevices(last.Departures)
+	d.awaitDevices(append(last.Departures, last.Queued...))
+	for _, q := range last.Queued {
+		r := record{device: identifyDevice(q.Key, q.ClientID).device, begun: q.Begun}
+		if queued := pr.departures.find(&r); queued != nil {
+			queued.number, queued.flags = inheritedNumber, queued.flags|flagReported
+		}
+	}
 	pr.repeated, pr.resetReason, pr.cutOff = last.Repeated, last.ResetReason, last.CutOff
 	pr.streams.repaired = pr.streams.repaired || last.Repaired
 	if last.Repeating || d.inherited.Receiver != pr.Receiver { // a new receiver knows none of the kept sessions

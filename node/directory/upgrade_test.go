@@ -175,6 +175,26 @@ func TestUpgradeLosesNoEvent(t *testing.T) {
 	}
 }
 
+func TestInheritedEventsAreRepeatedIfDropped(t *testing.T) {
+	for _, arrivals := range []int{0, 50} {
+		runWorld(t, 2, func(w *world) {
+			h := w.hosts[0]
+			h.connectMany("leaves", 5)
+			w.pass(time.Second)
+			w.locked(func() { w.down, w.buffer = true, 20 })
+			w.endSessions(everySession)
+			w.pass(10 * time.Second)
+			h.upgrade(succeeds, func(int) {})
+			w.pass(10 * time.Second)
+			h.connectMany("arrives", arrivals)
+			w.locked(func() { w.down = false })
+			if w.checkPicture(false); len(w.listOffline()) != 5 {
+				w.Errorf("offline: %v", w.listOffline())
+			}
+		})
+	}
+}
+
 // TestRandomUpgrades has devices move and partitions change during upgrades. Odd seeds add crashes of old processes.
 func TestRandomUpgrades(t *testing.T) {
 	for seed := range *seeds {

@@ -265,7 +265,10 @@ func (h *host) ReportGateway(g GatewayEvent) {
 }
 
 func (h *host) Backlog() (b Backlog) {
-	h.locked(func() { b = h.backlog; b.Room, b.Failing = h.buffer/2-len(h.queue), h.down })
+	h.locked(func() {
+		b = h.backlog
+		b.Room, b.Failing, b.Last = h.buffer/2-len(h.queue), h.down, b.Done+uint64(len(h.queue))
+	})
 	return b
 }
 

@@ -31,7 +31,7 @@ func (w *Webhook) Backlog() directory.Backlog {
 	waiting := len(w.queue) + w.sending
 	return directory.Backlog{
 		Done: w.number - uint64(waiting), Room: (w.config.Buffer+1)/2 - waiting, Overflows: w.overflows,
-		Failing: w.failure != "" && waiting > 0,
+		Failing: w.failure != "" && waiting > 0, Last: w.number, Inheriting: w.handOver.Load().InSuccessor(),
 	}
 }
 

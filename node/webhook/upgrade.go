@@ -118,7 +118,7 @@ func (w *Webhook) recheckDepartures(ctx context.Context) {
 	if w.recheckDue {
 		for _, d := range w.presence.waiting {
 			if d.known {
-				ended = append(ended, proxy.Begun{Device: d.device, At: proxy.Moment(d.begun)})
+				ended = append(ended, proxy.Begun{Device: d.device}) // older than any session, so it ends none
 			}
 		}
 	}
