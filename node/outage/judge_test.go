@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -28,6 +29,8 @@ type world struct {
 	monitors [3]*health.Monitor
 	trackers [3]*health.Tracker
 	resign   context.CancelFunc
+
+	upgrading atomic.Bool
 
 	mu           sync.Mutex
 	probeResults [3]cause.Reason
@@ -76,7 +79,8 @@ func (w *world) elect(gateway int) {
 		synctest.Wait()
 	}
 	j := Judge{
-		Tables: w.Tables.Tables, Propose: w.Propose, AskSelf: w.monitors[gateway].Answer, Logger: slog.New(slog.DiscardHandler),
+		Upgrading: w.upgrading.Load,
+		Tables:    w.Tables.Tables, Propose: w.Propose, AskSelf: w.monitors[gateway].Answer, Logger: slog.New(slog.DiscardHandler),
 		SetAlarm: func(name, text string) { w.withLock(func() { w.alarms[name] = text }) },
 		AskAll: func(_ context.Context, q health.Question) (reports []health.Report) {
 			for _, m := range w.monitors {
