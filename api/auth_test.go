@@ -58,7 +58,8 @@ func TestOpenAPI(t *testing.T) {
 	var lines []string
 	for path, ops := range doc.Paths {
 		for method, op := range ops {
-			if op.Summary == "" || op.OperationID == "" || op.Role == "" || !strings.Contains(string(op.Responses["default"]), "#/components/schemas/Problem") {
+			problems := string(op.Responses["default"]) + string(op.Responses["4XX"])
+			if op.Summary == "" || op.OperationID == "" || op.Role == "" || !strings.Contains(problems, "#/components/schemas/Problem") {
 				t.Errorf("%s %s lacks summary, id, role or problem: %+v", method, path, op)
 			}
 			if (op.Role == "none") != (len(op.Security) == 0) {

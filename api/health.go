@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"reflect"
 
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humachi"
@@ -40,7 +41,14 @@ func (a *API) registerHealth() {
 		func(context.Context, *struct{}) (*struct{ Body healthBody }, error) {
 			return &struct{ Body healthBody }{healthBody{Status: "ok"}}, nil
 		})
-	register(a, RoleNone, get("readyz", "/readyz", "Check whether the gateway is ready for devices: 200, or 503 with the reasons"),
+	readyOp := get("readyz", "/readyz", "Check whether the gateway is ready for devices: 200, or 503 with the reasons")
+	readyOp.Responses = map[string]*huma.Response{"503": {
+		Description: "Not ready",
+		Content: map[string]*huma.MediaType{"application/json": {
+			Schema: a.huma.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[client.Readiness](), true, ""),
+		}},
+	}}
+	register(a, RoleNone, readyOp,
 		func(context.Context, *struct{}) (*readyAnswer, error) {
 			out := &readyAnswer{Status: http.StatusOK, Body: client.Readiness{Ready: true, Reasons: []string{}}}
 			if reasons := a.ready(); len(reasons) > 0 {
@@ -65,6 +73,9 @@ func (a *API) registerHealth() {
 
 	documentOp := get("openapi", "/openapi.json", "This API as an OpenAPI 3.1 document")
 	documentOp.Responses = responses("application/openapi+json", "OpenAPI 3.1 document")
+	// The released schema describes the document as text. oapi-codegen would decode it as a JSON string.
+	schema := documentOp.Responses["200"].Content["application/openapi+json"].Schema
+	schema.Extensions = map[string]any{"x-go-type": "json.RawMessage"}
 	register(a, RoleNone, documentOp, func(context.Context, *struct{}) (*stream, error) {
 		return &stream{Body: func(ctx huma.Context) {
 			ctx.SetHeader("Content-Type", "application/openapi+json")

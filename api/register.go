@@ -62,15 +62,7 @@ func register[I, O any](a *API, role Role, op huma.Operation, handler func(conte
 	if role != RoleNone {
 		op.Security = []map[string][]string{{"bearer": {role.String()}}}
 	}
-	if op.Responses == nil {
-		op.Responses = map[string]*huma.Response{}
-	}
-	op.Responses["default"] = &huma.Response{
-		Description: "A problem document (RFC 9457)",
-		Content: map[string]*huma.MediaType{"application/problem+json": {
-			Schema: a.huma.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[client.Problem](), true, ""),
-		}},
-	}
+	a.describeProblems(&op)
 	op.Middlewares = append(op.Middlewares, a.authorize(role), conditions)
 	if op.Metadata[readsTables] != nil {
 		describeRead(&op)
@@ -94,6 +86,26 @@ func register[I, O any](a *API, role Role, op huma.Operation, handler func(conte
 		}
 		return out, nil
 	})
+}
+
+// describeProblems documents the errors of an operation. Clients from oapi-codegen decode any unknown media type with
+// "json" in its name as the default response, so an operation that answers with lines of JSON must not have one.
+func (a *API) describeProblems(op *huma.Operation) {
+	if op.Responses == nil {
+		op.Responses = map[string]*huma.Response{}
+	}
+	statuses := []string{"default"}
+	if success := op.Responses["200"]; success != nil && success.Content[ndjson] != nil {
+		statuses = []string{"4XX", "5XX"}
+	}
+	for _, status := range statuses {
+		op.Responses[status] = &huma.Response{
+			Description: "A problem document (RFC 9457)",
+			Content: map[string]*huma.MediaType{"application/problem+json": {
+				Schema: a.huma.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[client.Problem](), true, ""),
+			}},
+		}
+	}
 }
 
 // answer is the common form of answers. Index is the state of the tables that the answer is at least as new as, or of the write.

@@ -5,6 +5,7 @@ package deploy
 import (
 	"context"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
@@ -19,6 +20,8 @@ type machine struct {
 	t   *testing.T
 	ctx context.Context
 	pid int // of a process that lives in it
+
+	booted bool // systemd is its PID 1
 }
 
 // machineScript builds the copy in the directory $1. All of it goes with the mount namespace.
@@ -30,7 +33,7 @@ mount --rbind /dev "$1/root/dev"
 mount --rbind /proc "$1/root/proc"
 ip link set lo up
 cd "$1/root"
-rm -rf run/systemd etc/turnout var/lib/turnout etc/systemd/system/turnout.service
+rm -rf run/systemd etc/turnout var/lib/turnout etc/systemd/system/turnout.service usr/sbin/policy-rc.d
 echo ready
 exec chroot . sleep infinity`
 
@@ -49,6 +52,9 @@ func newMachine(t *testing.T) *machine {
 // inside returns the arguments that run a command in the machine.
 func (m *machine) inside(args ...string) []string {
 	target := strconv.Itoa(m.pid)
+	if m.booted {
+		return append([]string{"--target", target, "--all", "--"}, args...)
+	}
 	return append([]string{"--target", target, "--mount", "--net", "--root", "--wd", "--"}, args...)
 }
 
@@ -96,4 +102,14 @@ func released(t *testing.T, pattern string) string {
 		t.Fatal(err)
 	}
 	return path
+}
+
+// path returns the name by which the test reaches a file of the machine.
+func (m *machine) path(name string) string { return fmt.Sprintf("/proc/%d/root%s", m.pid, name) }
+
+func writeText(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+		t.Fatal(err)
+	}
 }
