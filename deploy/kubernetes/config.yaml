@@ -9,6 +9,7 @@ metadata:
   name: turnout
   labels:
     app.kubernetes.io/name: turnout
+    app.kubernetes.io/instance: "turnout"
 data:
   turnout.yaml: |
     api:

@@ -8,6 +8,7 @@ metadata:
   name: turnout
   labels:
     app.kubernetes.io/name: turnout
+    app.kubernetes.io/instance: "turnout"
 spec:
   podSelector:
     matchLabels:

@@ -7,6 +7,7 @@ metadata:
   name: turnout
   labels:
     app.kubernetes.io/name: turnout
+    app.kubernetes.io/instance: "turnout"
 spec:
   maxUnavailable: 1
   # One that is not ready may be evicted whatever the budget says, or the drain of its machine would wait for ever.

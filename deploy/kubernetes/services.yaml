@@ -7,6 +7,7 @@ metadata:
   name: turnout-peers
   labels:
     app.kubernetes.io/name: turnout
+    app.kubernetes.io/instance: "turnout"
     app.kubernetes.io/component: peers
 spec:
   clusterIP: None
@@ -27,6 +28,7 @@ metadata:
   name: turnout
   labels:
     app.kubernetes.io/name: turnout
+    app.kubernetes.io/instance: "turnout"
     app.kubernetes.io/component: devices
 spec:
   type: LoadBalancer
@@ -46,6 +48,7 @@ metadata:
   name: turnout-admin
   labels:
     app.kubernetes.io/name: turnout
+    app.kubernetes.io/instance: "turnout"
     app.kubernetes.io/component: admin
 spec:
   selector:

@@ -7,6 +7,7 @@ metadata:
   name: turnout
   labels:
     app.kubernetes.io/name: turnout
+    app.kubernetes.io/instance: "turnout"
 spec:
   replicas: 3
   serviceName: turnout-peers
@@ -25,6 +26,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: turnout
+        app.kubernetes.io/instance: "turnout"
       annotations:
         # A change of the configuration restarts the gateways, one at a time.
         checksum/config: 46173cab05f587b4744d12178d145e7d2d9859abc94dbf5e8d5bf3a929d6d59d
@@ -42,8 +44,10 @@ spec:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
-        # Source ports for connections to brokers, above every port of ours: some 55000 for each broker address.
-        sysctls: [{name: net.ipv4.ip_local_port_range, value: "10240 65535"}]
+        # Kubernetes allows these by default. They apply to IPv6 too.
+        sysctls:
+          # Source ports for connections to brokers, above every port of ours: some 55000 for each broker address.
+          - {name: net.ipv4.ip_local_port_range, value: "10240 65535"}
       # Two voters on one machine, or in one zone of two, are lost together.
       affinity:
         podAntiAffinity:
@@ -72,9 +76,13 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            # Kubernetes 1.35 and later copy this label from the node. Without it the zone is empty.
+            - name: TURNOUT_ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - {name: TURNOUT_NAME, value: $(POD_NAME)}
             - {name: TURNOUT_PEER__ADVERTISE, value: "$(POD_NAME).turnout-peers.$(POD_NAMESPACE).svc:7400"}
-            - {name: TURNOUT_PEER__GOSSIP_ADVERTISE, value: "$(POD_IP):7401"} # with IPv6: "[$(POD_IP)]:7401"
+            # The brackets suit IPv4 and IPv6. Older images need the inner quotes, or they read a YAML list.
+            - {name: TURNOUT_PEER__GOSSIP_ADVERTISE, value: "'[$(POD_IP)]:7401'"}
             - {name: TURNOUT_PEER__TLS__CERT_FILE, value: /etc/turnout/peer/$(POD_NAME).crt}
             - {name: TURNOUT_PEER__TLS__KEY_FILE, value: /etc/turnout/peer/$(POD_NAME).key}
             # For `kubectl exec turnout-0 -- turnout health`.

@@ -109,11 +109,14 @@ config: {tls_handshakes: 100, log: {level: warn}}
 func TestChartRefusesWrongValues(t *testing.T) {
 	ctx := bounded(t)
 	for option, name := range map[string]string{
-		"--set replica=5":                 "replica",
-		"--set replicas=2":                "replicas",
-		"--set service.type=Loadbalancer": "type",
-		"--set shutdown.delay=10s":        "delay",
-		"--set listeners[0].name=mqtt --set listeners[0].port=8080": "port",
+		"--set replica=5":                                "replica",
+		"--set replicas=2":                               "replicas",
+		"--set service.type=Loadbalancer":                "type",
+		"--set shutdown.delay=10s":                       "delay",
+		"--set monitoring.job=east":                      "job",
+		"--set maxSessions=2000000,shutdown.closeRate=1": "raise shutdown.closeRate",
+		"--set listeners[0].name=a,listeners[0].port=443,listeners[1].name=b,listeners[1].port=443": "port 443",
+		"--set listeners[0].name=mqtt --set listeners[0].port=8080":                                 "port",
 	} {
 		if _, out, err := render(t, ctx, option); err == nil || !strings.Contains(out, name) {
 			t.Errorf("%s: %v\n%s", option, err, out)

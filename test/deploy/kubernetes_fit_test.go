@@ -84,9 +84,6 @@ func TestKubernetesObjectsFit(t *testing.T) {
 	if !labelled(admin.Labels, monitor.Spec.Selector.MatchLabels) || labelled(o.services["turnout"].Labels, monitor.Spec.Selector.MatchLabels) {
 		t.Error("the ServiceMonitor must select the Service of the admin API alone")
 	}
-	if job := admin.Labels[monitor.Spec.JobLabel]; job != "turnout" {
-		t.Errorf("the job is %q, and the alert rules ask for turnout", job)
-	}
 	for _, e := range monitor.Spec.Endpoints {
 		if !slices.ContainsFunc(admin.Spec.Ports, func(p corev1.ServicePort) bool { return p.Name == e.Port }) {
 			t.Errorf("the Service has no port %s", e.Port)
@@ -244,13 +241,23 @@ func TestKubernetesConfiguration(t *testing.T) {
 // podEnvironment is what Kubernetes gives a pod, in the namespace iot.
 func podEnvironment(t *testing.T, c corev1.Container, pod string) []string {
 	t.Helper()
+	return podEnvironmentAt(t, c, pod, "10.1.2.3", "")
+}
+
+// podEnvironmentAt is the same for a pod with an address, on a node in a zone.
+func podEnvironmentAt(t *testing.T, c corev1.Container, pod, ip, zone string) []string {
+	t.Helper()
+	fields := map[string]string{
+		"metadata.name": pod, "metadata.namespace": "iot", "status.podIP": ip,
+		"metadata.labels['topology.kubernetes.io/zone']": zone,
+	}
 	values := map[string]string{}
 	var out []string
 	for _, e := range c.Env {
 		value := e.Value
 		if e.ValueFrom != nil {
-			value = map[string]string{"metadata.name": pod, "metadata.namespace": "iot", "status.podIP": "10.1.2.3"}[e.ValueFrom.FieldRef.FieldPath]
-			if value == "" {
+			var known bool
+			if value, known = fields[e.ValueFrom.FieldRef.FieldPath]; !known {
 				t.Errorf("%s: where from?", e.Name)
 			}
 		}

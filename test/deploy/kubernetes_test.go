@@ -32,15 +32,15 @@ type serviceMonitor struct {
 		Labels map[string]string `json:"labels"`
 	} `json:"metadata"`
 	Spec struct {
-		JobLabel string `json:"jobLabel"`
 		Selector struct {
 			MatchLabels map[string]string `json:"matchLabels"`
 		} `json:"selector"`
 		Endpoints []struct {
-			Port          string `json:"port"`
-			Scheme        string `json:"scheme"`
-			Path          string `json:"path"`
-			Interval      string `json:"interval"`
+			Port          string       `json:"port"`
+			Scheme        string       `json:"scheme"`
+			Path          string       `json:"path"`
+			Interval      string       `json:"interval"`
+			Relabelings   []relabeling `json:"relabelings"`
 			Authorization struct {
 				Credentials secretKey `json:"credentials"`
 			} `json:"authorization"`
@@ -52,6 +52,14 @@ type serviceMonitor struct {
 			} `json:"tlsConfig"`
 		} `json:"endpoints"`
 	} `json:"spec"`
+}
+
+// relabeling is read with the operator's field names, and written with those of Prometheus.
+type relabeling struct {
+	Action       string   `json:"action" yaml:"action"`
+	SourceLabels []string `json:"sourceLabels" yaml:"source_labels"`
+	TargetLabel  string   `json:"targetLabel" yaml:"target_label"`
+	Replacement  string   `json:"replacement" yaml:"replacement"`
 }
 
 type secretKey struct {

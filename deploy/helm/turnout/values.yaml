@@ -3,6 +3,12 @@
 # 1, or 3 and more. The first three vote; the others serve devices all the same.
 replicas: 3
 
+# The zone of each pod, by its number: [eu-1a, eu-1b, eu-1c]. Empty: the zone of its node, from Kubernetes 1.35 on.
+zones: []
+
+# Set this for a release named "turnout" before you install another release in its namespace.
+sharedNamespace: false
+
 image:
   repository: registry.example.com/turnout # yours: `make image`, and push it
   tag: "" # empty: the chart's appVersion
@@ -28,7 +34,7 @@ backup:
   # A PersistentVolumeClaim with ReadWriteMany that all gateways share. Empty: a directory on each gateway's data volume, which is lost with it.
   existingClaim: ""
 
-# Where devices connect. Each name is a port of the Service and of the pods.
+# Where devices connect. Each name is a port of the Service and of the pods. The gateway itself uses 7400, 7401 and 8080.
 listeners:
   - name: mqtt
     port: 1883
@@ -41,6 +47,7 @@ listeners:
 
 service:
   type: LoadBalancer # or NodePort or ClusterIP
+  ipFamilyPolicy: "" # PreferDualStack or RequireDualStack: IPv4 and IPv6. Empty: the first family of the cluster
   annotations: {}
   loadBalancerSourceRanges: [] # networks that may connect; empty: all
   # With Local, the devices' own addresses reach the gateways, for the budgets by source and the logs.
@@ -82,6 +89,7 @@ networkPolicy:
 monitoring:
   enabled: false
   interval: 15s
+  job: "" # empty: turnout/NAMESPACE/RELEASE. The alert rules need "turnout", or "turnout/" and any text
   labels: {} # that your Prometheus selects by
   tokenSecretName: turnout-metrics # token: one with the role read
 

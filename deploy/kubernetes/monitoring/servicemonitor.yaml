@@ -8,18 +8,24 @@ metadata:
   name: turnout
   labels:
     app.kubernetes.io/name: turnout
+    app.kubernetes.io/instance: "turnout"
 spec:
-  # The rules ask for job="turnout", which is the value of this label of the Service. One job is one cluster of gateways.
-  jobLabel: app.kubernetes.io/name
   selector:
     matchLabels:
       app.kubernetes.io/name: turnout
+      app.kubernetes.io/instance: "turnout"
       app.kubernetes.io/component: admin
   endpoints:
     - port: admin
       scheme: https
       path: /metrics
       interval: 15s
+      # The alert rules and the dashboard take one job for one cluster of gateways.
+      relabelings:
+        - action: replace
+          sourceLabels: [__meta_kubernetes_namespace]
+          targetLabel: job
+          replacement: "turnout/${1}/turnout"
       authorization:
         credentials: {name: turnout-metrics, key: token}
       tlsConfig:

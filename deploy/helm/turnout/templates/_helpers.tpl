@@ -3,12 +3,21 @@
 {{- if contains .Chart.Name .Release.Name }}{{ .Release.Name }}{{ else }}{{ .Release.Name }}-{{ .Chart.Name }}{{ end -}}
 {{- end }}
 
-{{/* What selects the pods of a release. One release in a namespace is found by the name alone. */}}
-{{- define "turnout.selector" -}}
+{{/* The labels of a release. */}}
+{{- define "turnout.labels" -}}
 app.kubernetes.io/name: turnout
-{{- if ne .Release.Name "turnout" }}
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ quote .Release.Name }}
 {{- end }}
+
+{{/* The StatefulSet's selector, which Kubernetes does not let an upgrade change. */}}
+{{- define "turnout.setSelector" -}}
+{{- if eq .Release.Name "turnout" }}app.kubernetes.io/name: turnout{{ else }}{{ include "turnout.labels" . }}{{ end -}}
+{{- end }}
+
+{{/* What selects the pods elsewhere. Chart 0.1.0 gave the pods of the release "turnout" no instance label, and they
+must stay in their Services during an upgrade. */}}
+{{- define "turnout.selector" -}}
+{{- if .Values.sharedNamespace }}{{ include "turnout.labels" . }}{{ else }}{{ include "turnout.setSelector" . }}{{ end -}}
 {{- end }}
 
 {{/* Gateways that found the cluster together. */}}
@@ -16,9 +25,41 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{ min 3 .Values.replicas }}
 {{- end }}
 
-{{/* Seconds that a stop may take: a quarter more than the delay and the closing of all sessions. */}}
+{{/* A duration such as 2m20s in whole seconds. */}}
+{{- define "turnout.seconds" -}}
+{{- $sum := 0 }}
+{{- range regexFindAll "[0-9.]+(ms|s|m|h)" (toString .) -1 }}
+{{- $unit := regexFind "[a-z]+" . }}
+{{- $sum = addf $sum (mulf (trimSuffix $unit .) (get (dict "ms" 0.001 "s" 1 "m" 60 "h" 3600) $unit)) }}
+{{- end }}
+{{- int (ceil $sum) }}
+{{- end }}
+
+{{/* shutdown.delay in seconds, also if `config` sets it. */}}
+{{- define "turnout.delay" -}}
+{{ include "turnout.seconds" (dig "shutdown" "delay" (printf "%ds" (int .Values.shutdown.delaySeconds)) .Values.config) }}
+{{- end }}
+
+{{/* Seconds that a stop may take: a quarter more than the delay and the closing of all sessions. `config` wins. */}}
 {{- define "turnout.timeout" -}}
-{{ ceil (mulf 1.25 (addf .Values.shutdown.delaySeconds (divf .Values.maxSessions .Values.shutdown.closeRate))) }}
+{{- $sessions := default .Values.maxSessions .Values.config.max_sessions }}
+{{- $rate := dig "shutdown" "close_rate" .Values.shutdown.closeRate .Values.config }}
+{{- $seconds := int (ceil (mulf 1.25 (addf (include "turnout.delay" .) (divf $sessions $rate)))) }}
+{{- with dig "shutdown" "timeout" "" .Values.config }}
+{{- $seconds = include "turnout.seconds" . }}
+{{- else }}
+{{- if gt $seconds 86400 }}
+{{- fail (printf "a stop would take over 24h with %d sessions: raise shutdown.closeRate" (int $sessions)) }}
+{{- end }}
+{{- end }}
+{{- $seconds }}
+{{- end }}
+
+{{/* The lowest port of a listener if it is a privileged one, or else nothing. */}}
+{{- define "turnout.privilegedPort" -}}
+{{- $lowest := 1024 }}
+{{- range .Values.listeners }}{{ $lowest = min $lowest .port }}{{ end }}
+{{- if lt $lowest 1024 }}{{ $lowest }}{{ end -}}
 {{- end }}
 
 {{/* Where a listener finds its certificate. The admin API's Secret is mounted once. */}}
@@ -26,11 +67,16 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- if eq .listener.tls.secretName .root.Values.api.tlsSecretName }}/etc/turnout/server{{ else }}/etc/turnout/tls-{{ .listener.name }}{{ end -}}
 {{- end }}
 
-{{/* turnout.yaml of every gateway. */}}
+{{/* turnout.yaml of every gateway. 0.0.0.0 listens on IPv6 too. */}}
 {{- define "turnout.config" -}}
 {{- $name := include "turnout.name" . }}
 {{- $listeners := list }}
+{{- $taken := list }}
 {{- range .Values.listeners }}
+{{- range list (printf "name %s" .name) (printf "port %v" .port) }}
+{{- if has . $taken }}{{ fail (printf "two listeners have the %s" .) }}{{ end }}
+{{- $taken = append $taken . }}
+{{- end }}
 {{- $l := dict "name" .name "address" (printf "0.0.0.0:%v" .port) }}
 {{- if .tls }}
 {{- $dir := include "turnout.listenerTLS" (dict "listener" . "root" $) }}

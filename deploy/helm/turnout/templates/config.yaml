@@ -6,7 +6,15 @@ kind: ConfigMap
 metadata:
   name: {{ include "turnout.name" . }}
   labels:
-    {{- include "turnout.selector" . | nindent 4 }}
+    {{- include "turnout.labels" . | nindent 4 }}
 data:
   turnout.yaml: |
     {{- include "turnout.config" . | nindent 4 }}
+  {{- if .Values.zones }}
+  {{- range until (int .Values.replicas) }}
+  {{- $config := include "turnout.config" $ | fromYaml }}
+  {{- if lt . (len $.Values.zones) }}{{ $_ := set $config "zone" (index $.Values.zones .) }}{{ end }}
+  {{ include "turnout.name" $ }}-{{ . }}.yaml: |
+    {{- toYaml $config | nindent 4 }}
+  {{- end }}
+  {{- end }}

@@ -6,7 +6,7 @@ kind: NetworkPolicy
 metadata:
   name: {{ include "turnout.name" . }}
   labels:
-    {{- include "turnout.selector" . | nindent 4 }}
+    {{- include "turnout.labels" . | nindent 4 }}
 spec:
   podSelector:
     matchLabels:

@@ -5,7 +5,7 @@ kind: PodDisruptionBudget
 metadata:
   name: {{ include "turnout.name" . }}
   labels:
-    {{- include "turnout.selector" . | nindent 4 }}
+    {{- include "turnout.labels" . | nindent 4 }}
 spec:
   maxUnavailable: 1
   # One that is not ready may be evicted whatever the budget says, or the drain of its machine would wait for ever.

@@ -5,7 +5,7 @@ kind: Service
 metadata:
   name: {{ $name }}-peers
   labels:
-    {{- include "turnout.selector" . | nindent 4 }}
+    {{- include "turnout.labels" . | nindent 4 }}
     app.kubernetes.io/component: peers
 spec:
   clusterIP: None
@@ -23,7 +23,7 @@ kind: Service
 metadata:
   name: {{ $name }}
   labels:
-    {{- include "turnout.selector" . | nindent 4 }}
+    {{- include "turnout.labels" . | nindent 4 }}
     app.kubernetes.io/component: devices
   {{- with .Values.service.annotations }}
   annotations:
@@ -31,6 +31,9 @@ metadata:
   {{- end }}
 spec:
   type: {{ .Values.service.type }}
+  {{- with .Values.service.ipFamilyPolicy }}
+  ipFamilyPolicy: {{ . }}
+  {{- end }}
   {{- if ne .Values.service.type "ClusterIP" }}
   externalTrafficPolicy: {{ .Values.service.externalTrafficPolicy }}
   {{- end }}
@@ -51,7 +54,7 @@ kind: Service
 metadata:
   name: {{ $name }}-admin
   labels:
-    {{- include "turnout.selector" . | nindent 4 }}
+    {{- include "turnout.labels" . | nindent 4 }}
     app.kubernetes.io/component: admin
 spec:
   selector:

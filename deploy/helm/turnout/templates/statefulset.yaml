@@ -7,7 +7,7 @@ kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels:
-    {{- include "turnout.selector" . | nindent 4 }}
+    {{- include "turnout.labels" . | nindent 4 }}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-peers
@@ -21,14 +21,14 @@ spec:
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
     matchLabels:
-      {{- include "turnout.selector" . | nindent 6 }}
+      {{- include "turnout.setSelector" . | nindent 6 }}
   template:
     metadata:
       labels:
-        {{- include "turnout.selector" . | nindent 8 }}
+        {{- include "turnout.labels" . | nindent 8 }}
       annotations:
         # A change of the configuration restarts the gateways, one at a time.
-        checksum/config: {{ include "turnout.config" . | sha256sum }}
+        checksum/config: {{ print (include "turnout.config" .) (join "," .Values.zones) | sha256sum }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -46,8 +46,14 @@ spec:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
-        # Source ports for connections to brokers, above every port of ours: some 55000 for each broker address.
-        sysctls: [{name: net.ipv4.ip_local_port_range, value: "10240 65535"}]
+        # Kubernetes allows these by default. They apply to IPv6 too.
+        sysctls:
+          # Source ports for connections to brokers, above every port of ours: some 55000 for each broker address.
+          - {name: net.ipv4.ip_local_port_range, value: "10240 65535"}
+          {{- with include "turnout.privilegedPort" . }}
+          # Lets the gateway listen below port 1024 without a capability.
+          - {name: net.ipv4.ip_unprivileged_port_start, value: {{ quote . }}}
+          {{- end }}
       {{- with .Values.image.pullSecrets }}
       imagePullSecrets:
         {{- range . }}
@@ -82,7 +88,7 @@ spec:
           # Yours: `make image`, and push it.
           image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          args: [serve, --config, /etc/turnout/config/turnout.yaml]
+          args: [serve, --config, /etc/turnout/config/{{ if .Values.zones }}$(POD_NAME){{ else }}turnout{{ end }}.yaml]
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -90,9 +96,15 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            {{- if not (or .Values.zones .Values.config.zone) }}
+            # Kubernetes 1.35 and later copy this label from the node. Without it the zone is empty.
+            - name: TURNOUT_ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            {{- end }}
             - {name: TURNOUT_NAME, value: $(POD_NAME)}
             - {name: TURNOUT_PEER__ADVERTISE, value: "$(POD_NAME).{{ $name }}-peers.$(POD_NAMESPACE).svc:7400"}
-            - {name: TURNOUT_PEER__GOSSIP_ADVERTISE, value: "$(POD_IP):7401"} # with IPv6: "[$(POD_IP)]:7401"
+            # The brackets suit IPv4 and IPv6. Older images need the inner quotes, or they read a YAML list.
+            - {name: TURNOUT_PEER__GOSSIP_ADVERTISE, value: "'[$(POD_IP)]:7401'"}
             - {name: TURNOUT_PEER__TLS__CERT_FILE, value: /etc/turnout/peer/$(POD_NAME).crt}
             - {name: TURNOUT_PEER__TLS__KEY_FILE, value: /etc/turnout/peer/$(POD_NAME).key}
             # For `kubectl exec {{ $name }}-0 -- turnout health`.
@@ -126,7 +138,7 @@ spec:
             httpGet: {path: /readyz, port: admin, scheme: HTTPS}
             periodSeconds: 5
             timeoutSeconds: 4
-            failureThreshold: {{ max 2 (ceil (divf .Values.shutdown.delaySeconds 5)) }}
+            failureThreshold: {{ max 2 (ceil (divf (include "turnout.delay" .) 5)) }}
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           securityContext:

@@ -6,22 +6,26 @@ kind: ServiceMonitor
 metadata:
   name: {{ include "turnout.name" . }}
   labels:
-    {{- include "turnout.selector" . | nindent 4 }}
+    {{- include "turnout.labels" . | nindent 4 }}
     {{- with .Values.monitoring.labels }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  # The rules ask for job="turnout", which is the value of this label of the Service. One job is one cluster of gateways.
-  jobLabel: app.kubernetes.io/name
   selector:
     matchLabels:
-      {{- include "turnout.selector" . | nindent 6 }}
+      {{- include "turnout.labels" . | nindent 6 }}
       app.kubernetes.io/component: admin
   endpoints:
     - port: admin
       scheme: https
       path: /metrics
       interval: {{ .Values.monitoring.interval }}
+      # The alert rules and the dashboard take one job for one cluster of gateways.
+      relabelings:
+        - action: replace
+          sourceLabels: [__meta_kubernetes_namespace]
+          targetLabel: job
+          replacement: {{ .Values.monitoring.job | default (printf "turnout/${1}/%s" .Release.Name) | quote }}
       authorization:
         credentials: {name: {{ .Values.monitoring.tokenSecretName }}, key: token}
       tlsConfig:
