@@ -34,6 +34,8 @@ type MosquittoWithOptions struct {
 	Listeners []MosquittoListener
 	Bridges   []MosquittoBridge
 	Settings  []string // further lines of the general part, such as "max_keepalive 600"
+
+	NoPacketLog bool // log only connections, for measurements
 }
 
 // MosquittoWith starts mosquitto with anonymous access and a full log, and returns when its first listener, which must be plain TCP, answers
@@ -70,10 +72,12 @@ allow_anonymous true
 persistence false
 set_tcp_nodelay true
 connection_messages true
-log_type all
 log_timestamp true
 log_dest file %s
 `, log)
+	if !o.NoPacketLog {
+		fmt.Fprintln(&b, "log_type all")
+	}
 	for _, line := range o.Settings {
 		fmt.Fprintln(&b, line)
 	}

@@ -1,0 +1,140 @@
+//go:build integration && linux
+
+package upgrading
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/turnout-mqtt/turnout/api/client"
+)
+
+// The listeners of a gateway, as indexes of its ports.
+const (
+	listenerPlain = iota
+	listenerWebSocket
+	listenerTLS
+	listenerSecureWebSocket
+	listenerWithoutHandOver
+	listenerAPI
+	listenerPeer
+)
+
+// gateway is a process and its successors, which share a process group.
+type gateway struct {
+	name, id, url string
+	program       string
+	ports         []int
+	api           *client.Client
+	group         int
+	installs      int
+}
+
+const configTemplate = `name: %[1]s
+data_dir: %[2]s/%[1]s
+listeners:
+  - {name: mqtt, address: "%[7]s"}
+  - {name: ws, address: "%[8]s", websocket_path: /mqtt}
+  - {name: mqtts, address: "%[9]s", tls: {%[3]s, hand_over: true}}
+  - {name: wss, address: "%[10]s", websocket_path: /mqtt, tls: {%[3]s, hand_over: true}}
+  - {name: standard, address: "%[11]s", tls: {%[3]s}}
+api: {address: "%[12]s"}
+peer: {address: "%[13]s", gossip_address: "%[4]s", join: [%[5]s], expect: 3}
+upstream: {allow: [127.0.0.0/8]}
+bootstrap: {unknown: {policy: weighted}}
+webhook: {url: "%[6]s", secret_file: %[2]s/secret, offline_after: 1s, batch_interval: 100ms}
+upgrade: {keep_pid: false}
+`
+
+func (w *world) startGateway(i int, gossip []int, webhook string) *gateway {
+	g := &gateway{name: fmt.Sprint("gw-", i+1), ports: w.choosePorts(listenerPeer + 1)}
+	base := filepath.Join(w.dir, g.name)
+	g.program, g.url = base+"-turnout", "http://"+loopback(g.ports[listenerAPI])
+	values := []any{
+		g.name, w.dir, fmt.Sprintf("cert_file: %s, key_file: %s", w.certificate.CertFile, w.certificate.KeyFile),
+		loopback(gossip[i]), fmt.Sprintf("%q, %q, %q", loopback(gossip[0]), loopback(gossip[1]), loopback(gossip[2])),
+		webhook,
+	}
+	for _, port := range g.ports {
+		values = append(values, loopback(port))
+	}
+	w.must(os.WriteFile(base+".yaml", fmt.Appendf(nil, configTemplate, values...), 0o600))
+	log, err := os.Create(base + ".log")
+	w.must(err)
+	defer log.Close()
+	w.install(g)
+	cmd := exec.Command(g.program, "serve", "--config", base+".yaml")
+	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Setpgid: true}
+	w.must(cmd.Start())
+	g.group = cmd.Process.Pid
+	w.t.Cleanup(func() {
+		w.kill(g)
+		_ = cmd.Wait() // only now, so that nobody else can get the number of the group
+		if text, _ := os.ReadFile(log.Name()); w.t.Failed() {
+			w.t.Logf("end of the log of %s:\n%s", g.name, text[max(0, len(text)-12000):])
+		}
+	})
+	g.api, err = client.New(client.Options{URL: g.url})
+	w.must(err)
+	return g
+}
+
+func (w *world) kill(g *gateway) {
+	_ = syscall.Kill(-g.group, syscall.SIGKILL)
+	w.awaitProcesses(g, "")
+}
+
+// install replaces the gateway's program by a rename, as package managers do.
+func (w *world) install(g *gateway) {
+	g.installs++
+	w.must(os.Link(w.programs[g.installs%2], g.program+".new"))
+	w.must(os.Rename(g.program+".new", g.program))
+}
+
+// awaitProcesses waits until the gateway's processes run just this program. Linux marks a replaced one as "(deleted)".
+func (w *world) awaitProcesses(g *gateway, want string) {
+	w.await("the processes of "+g.name, func() error {
+		links, err := filepath.Glob("/proc/[0-9]*/exe")
+		var running []string
+		for _, link := range links {
+			if program, _ := os.Readlink(link); strings.HasPrefix(program, g.program) {
+				running = append(running, program)
+			}
+		}
+		if strings.Join(running, ", ") != want {
+			return fmt.Errorf("they run %q", running)
+		}
+		return err
+	})
+}
+
+// runUpgrade runs the command line against the admin API of via. The error has its standard error.
+func (w *world) runUpgrade(g, via *gateway, flags ...string) (res client.UpgradeResult, _ error) {
+	args := append([]string{"gateway", "upgrade", g.name, "--url", via.url, "-o", "json"}, flags...)
+	cmd := exec.CommandContext(w.ctx, w.programs[0], args...)
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if len(out) > 0 {
+		w.must(json.Unmarshal(out, &res))
+	}
+	if err != nil {
+		return res, fmt.Errorf("upgrade %s through %s: %w: %s", g.name, via.name, err, &stderr)
+	}
+	return res, nil
+}
+
+// upgrade installs a program and upgrades to it. The old process may not have exited yet.
+func (w *world) upgrade(g, via *gateway) client.Upgrade {
+	w.t.Helper()
+	w.install(g)
+	res, err := w.runUpgrade(g, via)
+	w.must(err)
+	return res.Upgrade
+}
