@@ -47,10 +47,14 @@ func Defaults() Limits {
 func Check(events []history.Event, limits Limits) *Report {
 	w := newWorld(events, limits)
 	r := &Report{Figures: w.figures()}
-	for _, judge := range []func(*world) *Verdict{
+	judges := []func(*world) *Verdict{
 		(*world).substance, (*world).acknowledgedWrites, (*world).linearizable, (*world).sameTables, (*world).namedClusters, (*world).keptNodes, (*world).standbys,
 		(*world).upstream, (*world).downstream, (*world).undisturbed, (*world).attempts, (*world).away, (*world).back, (*world).writeless, (*world).healed,
-	} {
+	}
+	if slices.ContainsFunc(w.spans, handsOver) {
+		judges = append(judges, (*world).checkUpgrades)
+	}
+	for _, judge := range judges {
 		v := judge(w)
 		v.trimViolations(limits.Show)
 		r.Verdicts = append(r.Verdicts, v)

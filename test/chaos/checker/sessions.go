@@ -26,7 +26,7 @@ func (t *truth) checkSessionLists() *Verdict {
 		}
 		if len(e.Lagging) > 0 {
 			tally["incomplete"]++
-			if !t.hasFault(lookBack(e, t.limits.Notice), hitsGateways) {
+			if !t.hasFault(lookBack(e, t.limits.Notice), hitsGateways) && !t.hasFault(lookBack(e, 0), handsOver) {
 				v.add(t.world, e.At, "", "%s misses %v, although all gateways were well", e.Gateway, e.Lagging)
 			}
 		}

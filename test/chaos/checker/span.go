@@ -48,7 +48,8 @@ func spansOf(events []history.Event) []*span {
 			}
 		case history.FaultEnd:
 			for _, s := range all {
-				if s.number == e.Fault && s.mended == forever && slices.Equal(s.targets, e.Targets) {
+				if s.number == e.Fault && s.mended == forever && slices.Equal(s.targets, e.Targets) &&
+					slices.Equal(s.effects, e.Effects) {
 					s.mended = e.At
 					if slices.Contains(s.effects, history.Node) || len(s.effects) == 0 {
 						s.settled = e.At // nothing is waited for

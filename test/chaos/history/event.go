@@ -108,6 +108,8 @@ const (
 	Ended   Effect = "ended"   // gateways: their process is gone, which whoever speaks to them learns at once
 	Wiped   Effect = "wiped"   // gateways: their data is deleted
 	Node    Effect = "node"    // broker nodes: gone, down, or draining
+
+	HandOver Effect = "hand-over" // gateways: they change their process, and may not answer the others meanwhile
 )
 
 // Event is one line. Fields that do not belong to the kind are zero.

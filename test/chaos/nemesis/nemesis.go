@@ -65,6 +65,11 @@ var plays = map[schedule.Kind]func(fault, context.Context) error{
 	schedule.RestartAll:     fault.restartAll,
 	schedule.Restore:        fault.restoreBackup,
 
+	schedule.UpgradeAll:        fault.upgradeAll,
+	schedule.UpgradeSplit:      fault.upgradeSplit,
+	schedule.KillSuccessor:     fault.killSuccessorEarly,
+	schedule.KillSuccessorLate: fault.killSuccessorLate,
+
 	schedule.NodeKilled: func(f fault, ctx context.Context) error {
 		return f.node(ctx, (*stand.Stand).KillNode, (*stand.Stand).StartNode)
 	},

@@ -41,6 +41,11 @@ const (
 	NewAddress     Kind = "new-address"     // one is killed and returns at another address
 	RestartAll     Kind = "restart-all"     // SIGTERM to all, and start
 	Restore        Kind = "restore"         // a backup undoes a mistake while one gateway is cut off
+
+	UpgradeAll        Kind = "upgrade-all"         // all hand their sessions to a new process in turn, during moves
+	UpgradeSplit      Kind = "upgrade-split"       // one is upgraded on each side of a partition
+	KillSuccessor     Kind = "kill-successor"      // SIGKILL of the new process before it serves
+	KillSuccessorLate Kind = "kill-successor-late" // the same while it takes listeners or sessions
 )
 
 // Faults of broker clusters.
@@ -83,6 +88,7 @@ var lanes = map[Lane][]Kind{
 	Gateways: {
 		KillOne, KillLeader, KillAll, PauseOne, PauseLeader, Disconnect, SplitHalves, LeaderDeaf, LeaderMute, Lossy, SlowLink, Latency, FullDisk, SlowSync,
 		HungSync, Wipe, RollingRestart, ScaleToSeven, ReplaceOne, LongSplit, NewAddress, RestartAll, Restore,
+		UpgradeAll, UpgradeSplit, KillSuccessor, KillSuccessorLate,
 	},
 	Brokers: {
 		NodeKilled, NodeStopped, NodePaused, NodeAdded, NodeRemoved, NodeDraining, ManagerGone, ClusterAdded, ClusterLost,
@@ -120,7 +126,7 @@ type Fault struct {
 }
 
 func (f Fault) String() string {
-	return fmt.Sprintf("#%-3d %7.1fs  %-8s  %-16s held %4.1fs  pick %016x", f.Number, f.At.Seconds(), f.Lane, f.Kind, f.Hold.Seconds(), f.Pick)
+	return fmt.Sprintf("#%-3d %7.1fs  %-8s  %-19s held %4.1fs  pick %016x", f.Number, f.At.Seconds(), f.Lane, f.Kind, f.Hold.Seconds(), f.Pick)
 }
 
 // Options describe a run.

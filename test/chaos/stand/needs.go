@@ -28,7 +28,7 @@ const (
 var needs = map[schedule.Kind]need{
 	schedule.SplitHalves: needIPTables, schedule.LeaderDeaf: needIPTables, schedule.LeaderMute: needIPTables, schedule.Lossy: needLoss,
 	schedule.SlowLink: needTBF, schedule.Latency: needRedirect, schedule.SlowSync: needFUSE, schedule.HungSync: needFUSE,
-	schedule.LongSplit: needIPTables, schedule.Restore: needIPTables,
+	schedule.LongSplit: needIPTables, schedule.Restore: needIPTables, schedule.UpgradeSplit: needIPTables,
 }
 
 // LeftOut says why a kind of fault is not possible here; "" when it is.
