@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -216,29 +215,4 @@ func (p *Predecessor) commitUpgrade(outcome *client.Upgrade) {
 	p.sockets.closeUnused()
 	p.steps.Commit(outcome)
 	p.batch, p.committed = nil, true
-}
-
-const progressInterval = 250 * time.Millisecond
-
-// reportProgress runs a long step. A plain heartbeat would hide a deadlock, so it reports only evidence of work: another
-// MiB read from disk or filled in memory, or another position.
-func (p *Predecessor) reportProgress(step func() error) error {
-	measure := func() [3]uint64 {
-		var use unix.Rusage
-		_ = unix.Getrusage(unix.RUSAGE_SELF, &use) // cannot fail
-		return [3]uint64{uint64(use.Inblock) >> 11, uint64(use.Maxrss) >> 10, p.steps.Position()}
-	}
-	last, done := measure(), make(chan error, 1)
-	go func() { done <- step() }()
-	for tick := time.Tick(progressInterval); ; {
-		select {
-		case err := <-done:
-			return err
-		case <-tick:
-		}
-		if now := measure(); now != last {
-			last = now
-			_ = p.channel.writeMessage(message{name: replyProgress})
-		}
-	}
 }

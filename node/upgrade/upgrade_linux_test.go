@@ -106,6 +106,19 @@ func TestTimeoutCountsFromLastProgress(t *testing.T) {
 	}
 }
 
+func TestFillingMemoryBelowAnEarlierPeakIsProgress(t *testing.T) {
+	fill := func(size int) []byte {
+		return must(unix.Mmap(-1, 0, size, unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANON|unix.MAP_POPULATE))
+	}
+	check(unix.Munmap(fill(64 << 20)))
+	var work workMeter
+	work.measure()
+	defer unix.Munmap(fill(32 << 20))
+	if !work.measure() {
+		t.Errorf("no progress: %+v", work)
+	}
+}
+
 func TestFindProgram(t *testing.T) {
 	dir, self := t.TempDir(), must(os.Executable())
 	link := filepath.Join(dir, "gateway")
