@@ -43,6 +43,8 @@ type Options struct {
 	Events Events
 	// Series may be nil: then there is no history of key figures.
 	Series Series
+	// Activity may be nil: then there is no ranking of sessions and no presence of devices.
+	Activity SessionActivity
 	// Alarms may be nil: then no alarms are listed.
 	Alarms Alarms
 	// FleetHealth may be nil: then there is no verdict.
@@ -92,6 +94,7 @@ type API struct {
 	remover       Remover
 	freshness     Freshness
 	snapshots     Snapshots
+	activity      SessionActivity
 	nodeFailures  NodeFailures   // may be nil
 	fleetHealth   FleetHealth    // may be nil
 	ruleEffects   RuleEffects    // may be nil
@@ -175,6 +178,7 @@ func New(o Options) (*API, error) {
 		config: o.Config, tables: o.Tables, proposer: o.Proposer, gateways: o.Gateways, router: o.Router, commander: o.Commander, sessions: o.Sessions, drainer: o.Drainer, remover: o.Remover,
 		fleetHealth: o.FleetHealth, ruleEffects: o.RuleEffects, inviter: o.Inviter, upgrader: o.Upgrader,
 		freshness: o.Freshness, snapshots: o.Snapshots, nodeFailures: o.NodeFailures, alarms: o.Alarms, connections: o.Connections, events: o.Events, stored: o.StoredSessions,
+		activity:     o.Activity,
 		adopter:      o.Adopter,
 		applications: o.Applications,
 		certificates: o.Certificates, checker: o.ClusterChecker, series: o.Series, rules: o.Rules, moves: o.Moves,
@@ -230,6 +234,7 @@ func (a *API) routes() error {
 	a.registerBulk()
 	a.registerCommands()
 	a.registerSessions()
+	a.registerActivity()
 	a.registerStoredSessions()
 	a.registerConnections()
 	a.registerEvents()

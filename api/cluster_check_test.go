@@ -80,6 +80,15 @@ func TestNodeFailures(t *testing.T) {
 	if n := ok(t, node, err); n.Failure == nil || *n.Failure != own {
 		t.Errorf("node: %+v", n)
 	}
+	everywhere, err := c.AllNodes(t.Context())
+	if err != nil || len(everywhere) == 0 {
+		t.Errorf("nodes of all clusters: %+v, %v", everywhere, err)
+	}
+	for _, n := range everywhere {
+		if (n.Failure != nil) != (n.Cluster == own.Cluster && n.Name == own.Node) {
+			t.Errorf("%s of %s has the failure %+v", n.Name, n.Cluster, n.Failure)
+		}
+	}
 	all, err := c.NodeFailures(t.Context(), "west")
 	if len(ok(t, all, err).Items) != 2 {
 		t.Errorf("all gateways: %+v", all)

@@ -17,6 +17,7 @@ type NodePath struct {
 func (a *API) registerNodes() {
 	const path = "/v1/clusters/{cluster}/nodes/{node}"
 	register(a, RoleRead, read("list-nodes", "/v1/clusters/{cluster}/nodes", "List the members of a broker cluster"), a.listNodes)
+	register(a, RoleRead, read("list-all-nodes", "/v1/nodes", "List the members of all broker clusters"), a.listAllNodes)
 	register(a, RoleRead, read("get-node", path, "Get a member of a broker cluster"), a.getNode)
 	register(a, RoleOperate, op("patch-node", http.MethodPatch, path, "Start, change or end the drain of a node"), a.patchNode)
 	register(a, RoleAdmin, op("delete-node", http.MethodDelete, path, "Remove a node; its devices move to other nodes when they reconnect"), a.deleteNode)
@@ -33,6 +34,24 @@ func (a *API) listNodes(_ context.Context, in *ClusterPath) (*answer[client.Node
 	for i, n := range c.Nodes {
 		out.Items[i] = a.nodeJSON(c, n)
 		out.Items[i].Failure = failures[string(n.Name)]
+	}
+	return list(index, out), nil
+}
+
+func (a *API) listAllNodes(context.Context, *struct{}) (*answer[client.ClusterNodeList], error) {
+	index, out := a.tables.Index(), client.ClusterNodeList{Items: []client.ClusterNode{}}
+	failures := map[[2]string]*client.NodeFailure{} // by cluster and node
+	if a.nodeFailures != nil {
+		for _, f := range a.nodeFailures.NodeFailures() {
+			failures[[2]string{f.Cluster, f.Node}] = &f
+		}
+	}
+	for _, c := range a.tables.Topology().Clusters {
+		for _, n := range c.Nodes {
+			item := client.ClusterNode{Cluster: string(c.Name), Node: a.nodeJSON(c, n)}
+			item.Failure = failures[[2]string{item.Cluster, item.Name}]
+			out.Items = append(out.Items, item)
+		}
 	}
 	return list(index, out), nil
 }

@@ -28,10 +28,12 @@ type listSeriesInput struct {
 	Step  string   `query:"step" enum:"10s,1m,1m0s" doc:"Length of a step: 10s for up to an hour, or 1m. Without it the shortest possible"`
 	By    string   `query:"by" enum:"gateway" doc:"Show each gateway by itself instead of all together"`
 	Names []string `query:"series" enum:"sessions,connects,connack_time,messages,bytes,cpu,memory,lag" doc:"Names of the series, separated by commas; all without it"`
+
+	Clusters int `query:"clusters" minimum:"1" maximum:"50" doc:"How many of the largest clusters get a series of sessions; 50 without it"`
 }
 
 func (a *API) listSeries(ctx context.Context, in *listSeriesInput) (*answer[client.SeriesList], error) {
-	q := client.SeriesQuery{Names: in.Names, ByGateway: in.By == "gateway"}
+	q := client.SeriesQuery{Names: in.Names, ByGateway: in.By == "gateway", Clusters: in.Clusters}
 	var err error
 	if q.Since, err = time.ParseDuration(in.Since); err != nil || q.Since < shortStep || q.Since > longPast {
 		return nil, unprocessable("query.since", "must be a duration from 10s to 24h, such as 30m")

@@ -26,6 +26,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/registry"
 	"github.com/turnout-mqtt/turnout/node/retained"
+	"github.com/turnout-mqtt/turnout/node/traffic"
 	"github.com/turnout-mqtt/turnout/node/transit"
 	"github.com/turnout-mqtt/turnout/node/upgrade"
 	"github.com/turnout-mqtt/turnout/node/upstream"
@@ -206,6 +207,7 @@ func New(c Config, o Options) (*Node, error) {
 	}
 	n.fleet.TellMonitor(n.gateway.Monitor())
 	n.fleet.TellPulses(n.gateway.Pulses)
+	n.fleet.UseMeter(traffic.NewMeter(traffic.ReadTable(n.gateway.SessionTable())))
 	n.serveDevicesWith(n.gateway)
 	n.webhook.Connect(n.gateway)
 	n.takeover.Connect(n.peer, n.peer.ID, n.gateway)
@@ -228,7 +230,7 @@ func New(c Config, o Options) (*Node, error) {
 		Adopter:        n.newAdopter(),
 		ClusterChecker: checker{upstream.NewChecker(guard)}, StoredSessions: storedSessions{commander: n.commander, tables: n.tables, fleet: n.fleet}, Rules: rules{n.tables}, Moves: n.moves,
 		Inviter: n.invites, Upgrader: fleet.Upgrader{Asker: n.peer},
-		DataDir: c.DataDir, FleetHealth: n.fleet, RuleEffects: rules{n.tables},
+		DataDir: c.DataDir, FleetHealth: n.fleet, Activity: n.fleet, RuleEffects: rules{n.tables},
 	})
 	if err != nil {
 		return nil, err

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"net/url"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -32,6 +33,7 @@ type SeriesQuery struct {
 	Step      time.Duration // 10 seconds, for up to an hour, or one minute
 	Names     []string      // of Series
 	ByGateway bool
+	Clusters  int // how many of the largest clusters get a series of sessions, at most 50
 }
 
 // Series returns the recent history of key figures of all gateways.
@@ -45,6 +47,9 @@ func (c *Client) Series(ctx context.Context, q SeriesQuery) (SeriesList, error) 
 	}
 	if len(q.Names) > 0 {
 		v.Set("series", strings.Join(q.Names, ","))
+	}
+	if q.Clusters > 0 {
+		v.Set("clusters", strconv.Itoa(q.Clusters))
 	}
 	if q.ByGateway {
 		v.Set("by", "gateway")

@@ -13,7 +13,7 @@ import (
 )
 
 func (a *app) sessionCommand() *cobra.Command {
-	return group("session", "List, find and close the sessions of devices on all gateways", a.sessionList(), a.sessionFind(), a.sessionClose(), a.sessionDelete(), a.sessionDuplicates())
+	return group("session", "List, find and close the sessions of devices on all gateways", a.sessionList(), a.sessionTop(), a.sessionFind(), a.sessionClose(), a.sessionDelete(), a.sessionDuplicates())
 }
 
 func (a *app) sessionList() *cobra.Command {

@@ -18,6 +18,9 @@ var (
 		ID: "1-2.60.1", ClientID: "a\x1b[2J\tevil", Node: &client.NodeRef{ID: 9, Gone: true}, Gateway: "1-2",
 		Listener: "mqtts", Since: time.Date(2026, 3, 1, 11, 0, 0, 0, time.UTC), Protocol: "3.1.1",
 	}
+	busiest = []client.RankedSession{
+		{Session: sessionA, Traffic: 4200, TrafficToDevice: 4200}, {Session: sessionB, Traffic: 12.5, TrafficToDevice: 12.5},
+	}
 	partly = client.Coverage{Partial: true, Missing: []string{"1-3"}}
 )
 
@@ -42,6 +45,21 @@ func TestSessionVerbs(t *testing.T) {
 			{body: client.SessionPage{Items: []client.Session{sessionB}, NextCursor: "c2"}},
 		}}},
 		{"session_list_stuck", "session list --all", map[string][]answer{"GET /v1/sessions": ok(client.SessionPage{NextCursor: "c1"})}},
+		{"session_top", "session top --cluster west --by out --window 5s", map[string][]answer{
+			"GET /v1/sessions:top": ok(client.SessionRanking{
+				Items: busiest, WindowSeconds: 5, Sessions: 9, Traffic: 5000, Outdated: []string{"1-4"},
+				Coverage: client.Coverage{Partial: true, Missing: []string{"1-3", "1-4"}},
+			}),
+		}},
+		{"session_top_total", "session top --total --limit 2", map[string][]answer{
+			"GET /v1/sessions:top": ok(client.SessionRanking{Items: busiest, Sessions: 9, Traffic: 5000}),
+		}},
+		{"session_top_idle", "session top", map[string][]answer{
+			"GET /v1/sessions:top": ok(client.SessionRanking{WindowSeconds: 2, Sessions: 9}),
+		}},
+		{"session_top_old", "session top", map[string][]answer{
+			"GET /v1/sessions:top": refused(404, client.Problem{Code: client.CodeNotFound}),
+		}},
 		{"session_find", "session find meter/0001", map[string][]answer{
 			"GET /v1/devices/meter%2F0001/session": ok(client.SessionPage{Items: []client.Session{sessionA}, Coverage: partly}),
 		}},

@@ -10,10 +10,13 @@ import (
 	"github.com/turnout-mqtt/turnout/node/peer"
 )
 
-var encoding, decoding = codecs()
+var (
+	encoding, decoding = codecs(maxPage)
+	_, countDecoding   = codecs(fsm.MaxClusters * fsm.MaxClusterNodes) // a count has one small element for each node
+)
 
 // codecs returns the CBOR (RFC 8949) of requests and replies. Decoding has limits, and ignores unknown keys so that a later release can add some.
-func codecs() (cbor.EncMode, cbor.DecMode) {
+func codecs(maxElements int) (cbor.EncMode, cbor.DecMode) {
 	o := cbor.CoreDetEncOptions()
 	o.BinaryMarshaler = cbor.BinaryMarshalerByteString
 	enc, err := o.EncMode()
@@ -21,7 +24,7 @@ func codecs() (cbor.EncMode, cbor.DecMode) {
 		panic(err) // the options are constant, so this cannot happen
 	}
 	dec, err := cbor.DecOptions{
-		DupMapKey: cbor.DupMapKeyEnforcedAPF, MaxArrayElements: maxPage, MaxMapPairs: 64, MaxNestedLevels: 8,
+		DupMapKey: cbor.DupMapKeyEnforcedAPF, MaxArrayElements: maxElements, MaxMapPairs: 64, MaxNestedLevels: 8,
 		IndefLength: cbor.IndefLengthForbidden, TagsMd: cbor.TagsForbidden, BinaryUnmarshaler: cbor.BinaryUnmarshalerByteString,
 	}.DecMode()
 	if err != nil {
@@ -39,7 +42,11 @@ func encode(request any) ([]byte, error) {
 }
 
 func decode(b []byte, reply any) error {
-	if err := decoding.Unmarshal(b, reply); err != nil {
+	mode := decoding
+	if _, isCount := reply.(*countReply); isCount {
+		mode = countDecoding
+	}
+	if err := mode.Unmarshal(b, reply); err != nil {
 		return fsm.NewError(fsm.CodeUnknown, "", "the gateway's answer cannot be decoded")
 	}
 	return nil

@@ -40,3 +40,16 @@ func TestCountSessions(t *testing.T) {
 		}
 	})
 }
+
+func TestCountSessionsOnManyNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const nodes = 5000
+		w := newTown(t, "a")
+		for i := range nodes {
+			w.halls["a"].add("d", "d", fsm.ClusterID(1+i), 1)
+		}
+		if got := w.of("a").CountSessions(t.Context()); got.Partial || got.Sessions != nodes {
+			t.Errorf("%d sessions, %+v", got.Sessions, got.Coverage)
+		}
+	})
+}

@@ -11,6 +11,7 @@ import (
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/series"
+	"github.com/turnout-mqtt/turnout/node/traffic"
 	"github.com/turnout-mqtt/turnout/node/transit"
 	"github.com/turnout-mqtt/turnout/proxy"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
@@ -53,6 +54,7 @@ type Fleet struct {
 	pulses       func() []proxy.Pulse        // nil: nobody looks
 	certificates func() []client.Certificate // may be nil
 	monitor      *health.Monitor             // may be nil
+	meter        *traffic.Meter              // may be nil
 	history      *series.History
 	epoch        uint32 // of this process, never 0
 
@@ -96,6 +98,8 @@ func (f *Fleet) Calls() map[string]peer.Call {
 		callConnections: answerWith(answerWhenWhole(f, f.answerConnections)),
 		callEvents:      answerWith(answerWhenWhole(f, f.answerEvents)), callSeries: answerWith(f.answerSeries),
 		callDepartures: answerWith(f.answerDepartures), callFarewell: answerWith(f.answerFarewell),
+		callRank:         answerWith(answerWhenWhole(f, f.answerRank)),
+		callPeaks:        answerWith(f.answerPeaks),
 		callEvidence:     answerWith(f.answerEvidence),
 		callCertificates: answerWith(f.answerCertificates), callPulses: answerWith(f.answerPulses),
 	}

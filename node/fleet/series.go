@@ -87,7 +87,10 @@ func (f *Fleet) ListSeries(ctx context.Context, q client.SeriesQuery) (client.Se
 	step := int64(q.Step / time.Second)
 	now, count := time.Now().Unix()/step, int(int64(q.Since/time.Second)/step)
 	// One step more, because another gateway's clock may be ahead; and some before, because the last steps may be left out.
-	request := seriesRequest{Step: int(step), From: now - int64(count) - clockSlack, To: now + 1, Names: q.Names, Clusters: f.largestClusters()}
+	request := seriesRequest{Step: int(step), From: now - int64(count) - clockSlack, To: now + 1, Names: q.Names}
+	if len(q.Names) == 0 || slices.Contains(q.Names, seriesSessions) {
+		request.Clusters = f.findLargestClusters(ctx, request, cmp.Or(q.Clusters, maxSeriesClusters))
+	}
 	answers, missing := askAll[seriesReply](ctx, &f.gateways, callSeries, request)
 	var pasts []*past
 	for _, a := range answers {
@@ -125,24 +128,4 @@ func (f *Fleet) ListSeries(ctx context.Context, q client.SeriesQuery) (client.Se
 	}
 	slices.SortStableFunc(out.Items, func(a, b client.Series) int { return cmp.Compare(seriesOrder(a.Name), seriesOrder(b.Name)) })
 	return out, nil
-}
-
-// largestClusters returns the clusters that get a series of their own. They are those with the most devices in the tables, because the answers of all
-// gateways must have the same.
-func (f *Fleet) largestClusters() []string {
-	all := f.tables.Topology().Clusters
-	type size struct {
-		name    string
-		devices int
-	}
-	sizes := make([]size, len(all))
-	for i := range all {
-		sizes[i] = size{string(all[i].Name), f.tables.DevicesIn(all[i].ID)}
-	}
-	slices.SortFunc(sizes, func(a, b size) int { return cmp.Or(cmp.Compare(b.devices, a.devices), cmp.Compare(a.name, b.name)) })
-	names := make([]string, min(len(sizes), maxSeriesClusters))
-	for i := range names {
-		names[i] = sizes[i].name
-	}
-	return names
 }

@@ -111,3 +111,23 @@ func TestSeriesSize(t *testing.T) {
 		t.Errorf("%d bytes, %v", len(reply), err)
 	}
 }
+
+// TestSeriesOfLargestClusters has a large cluster without records, on another gateway, that loses all its sessions.
+func TestSeriesOfLargestClusters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTown(t, "a", "b")
+		sample := func(cluster string, n float64) series.Sample {
+			return series.Sample{Applied: 1, Values: map[series.Key]float64{{Name: "sessions", Label: cluster}: n}}
+		}
+		for _, n := range []float64{90, 0} {
+			time.Sleep(series.Short)
+			w.of("a").history.Add(time.Now(), sample("one", 5))
+			w.of("b").history.Add(time.Now(), sample("two", n))
+		}
+		q := client.SeriesQuery{Since: 2 * series.Short, Step: series.Short, Names: []string{"sessions"}, Clusters: 1}
+		got, err := w.of("a").ListSeries(t.Context(), q)
+		if err != nil || words(&got) != "sessions: 5 5\nsessions two: 90 0\n" {
+			t.Errorf("%s%v", words(&got), err)
+		}
+	})
+}

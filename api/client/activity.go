@@ -1,0 +1,93 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+)
+
+// MaxRankingWindow is the longest time for which gateways measure traffic. It fits into one call between them.
+const MaxRankingWindow = 20 * time.Second
+
+// RankingQuery asks for the busiest sessions. The zero value ranks all sessions by their bytes since they connected.
+type RankingQuery struct {
+	Cluster string
+	Node    string        // needs Cluster
+	Gateway string        // id
+	By      string        // from_device, to_device or both; empty means both
+	Window  time.Duration // measure bytes per second for this long
+	Limit   int           // 0 for the gateway's default
+}
+
+// SessionRanking lists the busiest sessions of the gateways that answered.
+type SessionRanking struct {
+	Items         []RankedSession `json:"items" nullable:"false" doc:"The busiest first, without idle sessions"`
+	WindowSeconds float64         `json:"window_seconds" doc:"Above 0, traffic is in bytes per second. With 0, it is in bytes since the session began"`
+	Sessions      int             `json:"sessions" doc:"Number of sessions that match the filters"`
+	Traffic       float64         `json:"traffic" doc:"Sum for all those sessions, in the chosen direction"`
+	Outdated      []string        `json:"outdated,omitempty" doc:"Ids of the missing gateways whose release cannot rank sessions"`
+	Coverage
+}
+
+// RankedSession is a session with its traffic. SessionRanking.WindowSeconds gives the unit.
+type RankedSession struct {
+	Session
+	Traffic           float64 `json:"traffic" doc:"In the chosen direction; decides the rank"`
+	TrafficFromDevice float64 `json:"traffic_from_device"`
+	TrafficToDevice   float64 `json:"traffic_to_device"`
+}
+
+// RankSessions returns the busiest sessions of all gateways. It takes at least q.Window.
+func (c *Client) RankSessions(ctx context.Context, q RankingQuery) (SessionRanking, error) {
+	v := url.Values{"window": {q.Window.String()}}
+	for name, s := range map[string]string{"cluster": q.Cluster, "node": q.Node, "gateway": q.Gateway, "by": q.By} {
+		if s != "" {
+			v.Set(name, s)
+		}
+	}
+	if q.Limit > 0 {
+		v.Set("limit", strconv.Itoa(q.Limit))
+	}
+	var out SessionRanking
+	err := c.do(ctx, request{method: http.MethodGet, path: "/v1/sessions:top", query: v}, q.Window, &out)
+	return out, err
+}
+
+// The states of DevicePresence.
+const (
+	PresenceConnected = "connected"
+	PresenceOffline   = "offline"
+	PresenceUnknown   = "unknown"
+)
+
+// MaxPresenceKeys is how many devices one request for presence may name.
+const MaxPresenceKeys = 200
+
+// PresenceList says for several devices whether they are connected.
+type PresenceList struct {
+	Items []DevicePresence `json:"items" nullable:"false" doc:"In the order of the keys"`
+}
+
+// DevicePresence says whether a device is connected, and where its newest session is.
+type DevicePresence struct {
+	Key     string   `json:"key"`
+	State   string   `json:"state" enum:"connected,offline,unknown" doc:"unknown: no session was found, but a gateway did not answer"`
+	Cluster string   `json:"cluster,omitempty"`
+	Node    *NodeRef `json:"node,omitempty"`
+}
+
+// Presence says which of up to MaxPresenceKeys devices are connected. The keys travel in the URL, so ask for fewer
+// if they are long.
+func (c *Client) Presence(ctx context.Context, keys []string) ([]DevicePresence, error) {
+	list, err := json.Marshal(keys)
+	if err != nil {
+		return nil, fmt.Errorf("encode keys: %w", err)
+	}
+	var out PresenceList
+	err = c.get(ctx, "/v1/devices:presence", nil, url.Values{"keys": {string(list)}}, &out)
+	return out.Items, err
+}

@@ -1,0 +1,88 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/turnout-mqtt/turnout/api/client"
+)
+
+func (a *app) sessionTop() *cobra.Command {
+	var q client.RankingQuery
+	var total bool
+	by := "both"
+	c := &cobra.Command{
+		Use: "top", Short: "Rank live sessions by traffic", Args: cobra.NoArgs,
+		Long: `Measure the traffic of all sessions for a moment, and list the busiest. IN is from the device, OUT is to it.`,
+	}
+	f := c.Flags()
+	f.StringVar(&q.Cluster, "cluster", "", "only sessions in this `CLUSTER`")
+	f.StringVar(&q.Node, "node", "", "only sessions on this `NODE` of the cluster")
+	f.StringVar(&q.Gateway, "gateway", "", "only sessions through the gateway with this `ID`")
+	f.DurationVar(&q.Window, "window", 2*time.Second, "measure for this `DURATION`, at most 20s")
+	f.BoolVar(&total, "total", false, "rank by the bytes since each session began")
+	f.IntVar(&q.Limit, "limit", 20, "at most `NUMBER` sessions, up to 1000")
+	choiceFlag(c, &by, "by", "", "direction that decides the rank", "both", "in", "out")
+	c.MarkFlagsMutuallyExclusive("window", "total")
+	registerClusterFlag(a, c)
+	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {
+		switch {
+		case q.Limit < 1:
+			return usageError("--limit must be at least 1")
+		case q.Window < 0:
+			return usageError("--window must not be negative")
+		case total:
+			q.Window = 0
+		}
+		q.By = map[string]string{"in": "from_device", "out": "to_device"}[by]
+		ranking, err := cl.RankSessions(ctx, q)
+		if p, ok := errors.AsType[*client.Problem](err); ok && p.Code == client.CodeNotFound {
+			return errors.New("this gateway runs an older release that cannot rank sessions; use an upgraded one")
+		}
+		if err != nil {
+			return err
+		}
+		if a.output == outputJSON {
+			return a.printJSON(ranking)
+		}
+		defer a.warnUnranked(ctx, cl, &ranking)
+		return a.printRanking(&ranking)
+	})
+}
+
+func (a *app) printRanking(r *client.SessionRanking) error {
+	unit := ""
+	if r.WindowSeconds > 0 {
+		unit = "/s"
+	}
+	var rows [][]string
+	for _, s := range r.Items {
+		rows = append(rows, []string{
+			s.Key, scaledBytes(s.TrafficFromDevice) + unit, scaledBytes(s.TrafficToDevice) + unit,
+			fmt.Sprintf("%.1f%%", 100*s.Traffic/r.Traffic), s.Cluster, nodeRef(s.Node), cmp.Or(s.GatewayName, s.Gateway),
+			s.ClientID, s.Remote, s.Since.UTC().Format(time.RFC3339), s.ID,
+		})
+	}
+	if len(rows) == 0 {
+		fmt.Fprintf(a.stderr, "turnout: session top: no traffic in %s\n", counted(r.Sessions, "session"))
+		return nil
+	}
+	header := []string{"KEY", "IN", "OUT", "SHARE", "CLUSTER", "NODE", "GATEWAY", "CLIENT ID", "REMOTE", "SINCE", "ID"}
+	return a.printTable("session top", header, rows, "ID", "SINCE", "CLIENT ID", "REMOTE", "NODE", "GATEWAY")
+}
+
+// warnUnranked names the gateways whose sessions are not in the ranking.
+func (a *app) warnUnranked(ctx context.Context, cl *client.Client, r *client.SessionRanking) {
+	if len(r.Outdated) > 0 {
+		fmt.Fprintf(a.stderr, "turnout: session top: the ranking is incomplete; upgrade %s to include the sessions there\n",
+			cells(gatewayNames(ctx, cl, r.Outdated)))
+	}
+	isOutdated := func(id string) bool { return slices.Contains(r.Outdated, id) }
+	a.warnMissing(ctx, cl, "session top", slices.DeleteFunc(slices.Clone(r.Missing), isOutdated))
+}

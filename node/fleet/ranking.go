@@ -1,0 +1,114 @@
+package fleet
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/api"
+	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/traffic"
+	"github.com/turnout-mqtt/turnout/proxy"
+)
+
+const callRank = "sessions-rank"
+
+type rankRequest struct {
+	Cluster fsm.ClusterID     `cbor:"1,keyasint,omitempty"`
+	Node    fsm.NodeID        `cbor:"2,keyasint,omitempty"`
+	By      traffic.Direction `cbor:"3,keyasint,omitempty"`
+	Window  time.Duration     `cbor:"4,keyasint,omitempty"`
+	Limit   int               `cbor:"5,keyasint"`
+}
+
+// rankReply is a traffic.Ranking as gateways send it to each other.
+type rankReply struct {
+	Epoch    uint32          `cbor:"1,keyasint"`
+	Top      []rankedSession `cbor:"2,keyasint,omitempty"`
+	Sessions int             `cbor:"3,keyasint,omitempty"`
+	Bytes    uint64          `cbor:"4,keyasint,omitempty"`
+	Elapsed  time.Duration   `cbor:"5,keyasint,omitempty"`
+}
+
+type rankedSession struct {
+	Session    session `cbor:"1,keyasint"`
+	FromDevice uint64  `cbor:"2,keyasint,omitempty"` // in the window
+	ToDevice   uint64  `cbor:"3,keyasint,omitempty"`
+}
+
+// UseMeter sets what ranks the sessions of this gateway. It must be called before the peer opens.
+func (f *Fleet) UseMeter(m *traffic.Meter) { f.meter = m }
+
+func (f *Fleet) answerRank(ctx context.Context, r rankRequest) (rankReply, error) {
+	if f.meter == nil {
+		return rankReply{}, fsm.ErrUnsupported
+	}
+	ranking, err := f.meter.Rank(ctx, traffic.Query{
+		Place: proxy.Place{Cluster: r.Cluster, Node: r.Node}, By: r.By, Window: r.Window,
+		Limit: min(max(r.Limit, 1), maxPage),
+	})
+	out := rankReply{Epoch: f.epoch, Sessions: ranking.Sessions, Bytes: ranking.Bytes, Elapsed: ranking.Elapsed}
+	for _, top := range ranking.Top {
+		page, _ := f.entrance.ListSessions(proxy.SessionFilter{}, top.ID-1, 1)
+		if len(page) == 1 && page[0].ID == top.ID { // otherwise the session has just ended
+			out.Top = append(out.Top, rankedSession{newSession(&page[0]), top.FromDevice, top.ToDevice})
+		}
+	}
+	return out, err
+}
+
+// RankSessions implements api.SessionActivity. Each gateway sends its own q.Limit busiest sessions, and the fleet's
+// busiest are among these. It asks all gateways at once, so that they measure the same seconds.
+func (f *Fleet) RankSessions(ctx context.Context, q api.RankingQuery) client.SessionRanking {
+	directions := map[string]traffic.Direction{"from_device": traffic.FromDevice, "to_device": traffic.ToDevice}
+	request := rankRequest{Cluster: q.Cluster, Node: q.Node, By: directions[q.By], Window: q.Window, Limit: q.Limit}
+	ids := f.roster()
+	if q.Gateway != "" {
+		ids = []fsm.GatewayID{q.Gateway}
+	}
+	patient := gateways{tables: f.tables, asker: f.asker, wait: q.Window + queryWait}
+	out := client.SessionRanking{Items: []client.RankedSession{}, WindowSeconds: q.Window.Seconds()}
+	var mu sync.Mutex // guards out
+	var running sync.WaitGroup
+	for _, id := range ids {
+		running.Go(func() {
+			reply, err := ask[rankReply](ctx, &patient, id, callRank, request)
+			mu.Lock()
+			defer mu.Unlock()
+			if err == nil {
+				f.mergeRanking(&out, id, &request, &reply)
+				return
+			}
+			out.Partial, out.Missing = true, append(out.Missing, string(id))
+			if errors.Is(err, fsm.ErrUnsupported) {
+				out.Outdated = append(out.Outdated, string(id))
+			}
+		})
+	}
+	running.Wait()
+	slices.Sort(out.Missing)
+	slices.Sort(out.Outdated)
+	return out
+}
+
+// mergeRanking adds the reply of one gateway, and drops the sessions that fall out of the ranking.
+func (f *Fleet) mergeRanking(out *client.SessionRanking, id fsm.GatewayID, request *rankRequest, reply *rankReply) {
+	topo, seconds := f.tables.Topology(), cmp.Or(reply.Elapsed.Seconds(), 1) // totals stay as they are
+	out.Sessions += reply.Sessions
+	out.Traffic += float64(reply.Bytes) / seconds
+	for _, s := range reply.Top {
+		out.Items = append(out.Items, client.RankedSession{
+			Session:           s.Session.json(topo, sessionID{id, reply.Epoch, s.Session.ID}),
+			Traffic:           float64(request.By.Weigh(s.FromDevice, s.ToDevice)) / seconds,
+			TrafficFromDevice: float64(s.FromDevice) / seconds, TrafficToDevice: float64(s.ToDevice) / seconds,
+		})
+	}
+	slices.SortFunc(out.Items, func(a, b client.RankedSession) int {
+		return cmp.Or(cmp.Compare(b.Traffic, a.Traffic), cmp.Compare(a.ID, b.ID))
+	})
+	out.Items = out.Items[:min(len(out.Items), request.Limit)]
+}
