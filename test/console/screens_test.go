@@ -25,6 +25,7 @@ var views = []struct{ path, text string }{
 	{"/devices", "devices"},
 	{"/devices/" + url.PathEscape(evil), "Changes by operators"},
 	{"/devices/meter-1", "Changes by operators"},
+	{"/sessions?window=0s", "meter-1"},
 	{"/refusals", "unknown"},
 	{"/gateways", "no certificates"},
 	{"/changes", "assign device"},

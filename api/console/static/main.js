@@ -4,13 +4,14 @@ import { base, get, signIn, signOut, user } from './api.js'
 import { time } from './format.js'
 import { form } from './form.js'
 import { follow, onState, stop } from './live.js'
-import { button, head, problem, root, status } from './ui.js'
+import { button, gatewayNames, head, problem, root, status } from './ui.js'
 
 // pages has every view: its address below /console, its file in views/, and its name in the menu. A part of an address that begins with a colon is a parameter.
 const pages = [
   { path: '/', file: 'overview', name: 'Overview' },
   { path: '/devices', file: 'devices', name: 'Devices' },
   { path: '/devices/:key', file: 'device' },
+  { path: '/sessions', file: 'sessions', name: 'Sessions' },
   { path: '/refusals', file: 'refusals', name: 'Refusals' },
   { path: '/clusters', file: 'clusters', name: 'Clusters' },
   { path: '/clusters/:cluster', file: 'cluster' },
@@ -167,6 +168,7 @@ const elsewhere = () => others.length ? ['Also on ', others.map((g, i) => [i ? '
 
 async function learnOthers() {
   const list = await get('/v1/gateways')
+  for (const g of list.items) gatewayNames[g.id] = g.name
   others = list.items.filter(g => !g.self && g.api_address).sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
 }
 

@@ -70,7 +70,12 @@ export function table(label, columns, rows, empty = 'There are none.') {
   if (rows.length === 0) return h('p', { class: 'muted empty' }, empty)
   return h('table', { 'aria-label': label },
     h('thead', h('tr', columns.map(c => h('th', { scope: 'col', class: c.kind }, c.name)))),
-    h('tbody', rows.map(row => h('tr', columns.map(c => h('td', { class: c.kind, 'data-name': c.name }, h('div', c.cell(row))))))))
+    h('tbody', tableRows(columns, rows)))
+}
+
+// tableRows makes the body of a table.
+export function tableRows(columns, rows) {
+  return rows.map(row => h('tr', columns.map(c => h('td', { class: c.kind, 'data-name': c.name }, h('div', c.cell(row))))))
 }
 
 // problem shows why something failed.
@@ -84,8 +89,11 @@ export function sentence(text) {
   return t.charAt(0).toUpperCase() + t.slice(1) + (/[.!?]$/.test(t) ? '' : '.')
 }
 
+// gatewayNames has the names by id of the gateways that were there at sign-in.
+export const gatewayNames = {}
+
 // partial warns that gateways did not answer. coverage is part of the answers that ask all gateways; names has their names by id.
-export function partial(coverage, names = {}) {
+export function partial(coverage, names = gatewayNames) {
   if (!coverage?.partial) return null
   const missing = (coverage.missing || []).map(id => names[id] || id).join(', ')
   return h('p', { class: 'partial' }, status('warn', `No answer from ${missing || 'some gateways'}. What only ${coverage.missing?.length === 1 ? 'it knows' : 'they know'} is missing here.`))

@@ -9,13 +9,14 @@ import { at, button, facts, head, notice, partial, section, sentence, status, ta
 import { nodeState, onStandby, troubleText } from '../words.js'
 import { askAdoption } from './adopt.js'
 import { askCluster, products } from './clusterform.js'
-import { sessionsOf } from './clusters.js'
 
 const closing = [
   { value: 'disconnect', label: 'end now; the node publishes no wills' },
   { value: 'close', label: 'end now; the node publishes the wills' },
   { value: 'next_connect', label: 'stay until the devices connect again by themselves' },
 ]
+
+const sessionsOf = (counts, cluster, node) => counts.nodes.find(n => n.cluster === cluster && n.node === node)?.sessions || 0
 
 const gatewayOf = failure => failure.gateway_name || failure.gateway
 
@@ -29,6 +30,7 @@ export async function open(page, { cluster: name }) {
   const here = url`/v1/clusters/${name}`
   const nodes = h('div'), problems = h('div'), settings = h('div')
   page.element.append(head(name, { note: h('a', { href: at`/clusters` }, 'All clusters'), actions: [
+    button('Busiest sessions', () => go(at`/sessions?cluster=${name}`)),
     button('Move devices', () => go(at`/moves/new` + '?from=' + encodeURIComponent(name)), { role: 'operate' }),
     button('Rebalance', () => go(at`/moves/new` + '?kind=rebalance&from=' + encodeURIComponent(name)), { role: 'operate' }),
     button('Adopt clients', () => askAdoption(name, load), { role: 'admin' }),
@@ -38,6 +40,8 @@ export async function open(page, { cluster: name }) {
 
   async function load() {
     const [cluster, list, failures, counts] = await Promise.all([page.get(here), page.get(here + '/nodes'), page.get(here + '/failures'), page.get('/v1/sessions:count')])
+    const isWell = n => ['ok', 'busy'].includes(stateFor(n, failures.items)[0])
+    list.items.sort((a, b) => isWell(a) - isWell(b))
     replace(nodes, table('Nodes', [
       { name: 'Node', cell: n => h('b', n.name) },
       { name: 'State', cell: n => status(...stateFor(n, failures.items)) },
@@ -56,7 +60,7 @@ export async function open(page, { cluster: name }) {
       ['Nodes', { static: 'from a list', dns: 'found in DNS' }[s.driver] ||
         `found by the management API of ${products[s.driver] || s.driver}`],
       ['Management', (s.management_urls || []).join(', ')], ['API key', s.credential],
-      ['To the nodes', s.tls ? 'TLS' : 'plain TCP'], ['Client certificate', s.tls?.cert],
+      ['To the nodes', s.tls?.hand_over ? 'TLS, kept when a gateway is upgraded' : s.tls ? 'TLS' : 'plain TCP'], ['Client certificate', s.tls?.cert],
       ['Commands', s.channel?.kind ? `over ${s.channel.kind === 'mqtt' ? 'MQTT' : s.channel.kind === 'http' ? 'your service' : 'the management API'}, topic ${s.channel.topic}` : 'none'],
       ['Devices', count(cluster.devices, 'record') + (s.max_devices ? ` of at most ${number(s.max_devices)}` : '')],
       ['Sessions', s.carry_sessions ? 'follow devices that leave' : null],

@@ -2,6 +2,7 @@
 import { h, replace } from '../dom.js'
 import { count, nodeName } from '../format.js'
 import { longTable } from '../list.js'
+import { watchPresence } from '../presence.js'
 import { deviceLink, head, problem, status } from '../ui.js'
 import { cause } from '../words.js'
 
@@ -15,8 +16,10 @@ export async function open(page) {
   cluster.value = query.cluster || ''
   const blocked = h('input', { type: 'checkbox', id: 'blocked', checked: query.blocked === 'true', onchange: start })
   const found = h('p', { class: 'muted', role: 'status' }), seen = h('div')
+  const showPresence = watchPresence(page)
   const list = longTable({ label: 'Devices', more, columns: [
     { name: 'Device', width: 'minmax(12rem, 2fr)', cell: d => deviceLink(d.key) },
+    { name: 'Connection', width: '9rem', kind: 'whole', cell: d => showPresence(d.key) },
     { name: 'Cluster', cell: d => d.cluster || h('span', { class: 'muted' }, 'none') },
     { name: 'Node', cell: d => nodeName(d.pin || d.binding) || h('span', { class: 'muted' }, 'not chosen yet') },
     { name: 'State', width: '9rem', cell: d => d.blocked ? status('bad', 'blocked') : d.pin ? status('off', 'pinned') : null },

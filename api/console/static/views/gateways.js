@@ -2,25 +2,32 @@
 import { h, replace } from '../dom.js'
 import { call, url } from '../api.js'
 import { chart } from '../chart.js'
+import { selectTimeRange } from '../controls.js'
 import { count, day, number, span } from '../format.js'
 import { ask } from '../form.js'
 import { follow } from '../live.js'
+import { keepLargest, sumLines, toRates } from '../series.js'
 import { button, head, notice, partial, section, status, table } from '../ui.js'
 import { gatewayState } from '../words.js'
 
 const soon = 14 // days before a certificate ends
 
 export async function open(page) {
-  const list = h('div'), certificates = h('div')
+  const list = h('div'), certificates = h('div'), range = selectTimeRange(page)
   const sessions = chart({ label: 'Devices connected, by gateway', kind: 'area', unit: 'devices' })
   const cpu = chart({ label: 'Processor cores in use, by gateway', unit: 'cores' })
-  page.element.append(head('Gateways', { note: 'Each has a copy of all tables and serves devices by itself.' }), list,
+  page.element.append(head('Gateways', { note: 'Each has a copy of all tables and serves devices by itself.', actions: [range.element] }), list,
     h('div', { class: 'columns' }, sessions.element, cpu.element), section('Certificates', certificates))
 
   async function load() {
+    const since = range.value
     const [gateways, counts, series, used] = await Promise.all([
-      page.get('/v1/gateways'), page.get('/v1/sessions:count'), page.get('/v1/series', { by: 'gateway', series: 'sessions,cpu,lag' }), page.get('/v1/certificates'),
+      page.get('/v1/gateways'), page.get('/v1/sessions:count'),
+      page.get('/v1/series', { by: 'gateway', series: 'sessions,messages,cpu,lag', since, clusters: 1 }), page.get('/v1/certificates'),
     ])
+    if (since !== range.value) return
+    const sumOf = (g, name) => sumLines(series.items.filter(s => s.name === name && s.gateway === g.id))
+    const isWell = g => gatewayState(g)[0] === 'ok'
     gateways.items.sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
     const through = Object.fromEntries(counts.gateways.map(g => [g.id, g.sessions]))
     const lag = Object.fromEntries(series.items.filter(s => s.name === 'lag').map(s => [s.gateway, s.values.findLast(v => v !== null)]))
@@ -30,17 +37,15 @@ export async function open(page) {
       { name: 'State', cell: g => status(...gatewayState(g)) },
       { name: 'Role', cell: g => (g.leader ? 'leader' : { voter: 'voter', nonvoter: 'no vote' }[g.role] || 'not a member') + (g.zone ? `, zone ${g.zone}` : '') },
       { name: 'Connected', kind: 'number', cell: g => g.id in through ? count(through[g.id], 'device') : '–' },
+      { name: 'Messages/s', kind: 'number', cell: g => number(toRates(sumOf(g, 'messages'), series.step_seconds).at(-1)) },
       { name: 'Behind by', kind: 'number', cell: g => lag[g.id] === undefined ? '–' : count(lag[g.id], 'entry', 'entries') },
       { name: 'Certificate', cell: g => expiry(used.items.find(c => c.gateway === g.id)) },
       { name: 'Release', cell: g => g.release || '–' },
       { name: '', kind: 'do', cell: g => g.liveness === 'alive' && !g.draining ? button('Drain', () => drain(g, describeDrainCost(g, gateways.items, counts)), { role: 'operate', label: `Drain ${g.name}` })
         : g.draining ? null : button('Remove', () => remove(g), { role: 'admin', label: `Remove ${g.name}` }) },
-    ], gateways.items), partial(counts, names))
+    ], gateways.items.toSorted((a, b) => isWell(a) - isWell(b))), partial(counts, names))
     const start = Date.parse(series.start), step = series.step_seconds
-    const by = pick => gateways.items.map((g, i) => {
-      const parts = series.items.filter(s => s.name === pick && s.gateway === g.id)
-      return { name: g.name, color: i % 8, values: parts[0]?.values.map((_, j) => parts.reduce((sum, s) => s.values[j] === null ? sum : (sum || 0) + s.values[j], null)) || [] }
-    })
+    const by = name => keepLargest(gateways.items.map(g => ({ name: g.name, values: sumOf(g, name) })), 'gateways')
     sessions.update({ start, step, series: by('sessions') })
     cpu.update({ start, step, series: by('cpu') })
     replace(certificates, table('Certificates', [
