@@ -133,7 +133,7 @@ func TestConsistencyIsDocumented(t *testing.T) {
 			}
 		}
 	}
-	if found != 22 {
+	if found != 23 {
 		t.Errorf("%d operations take a consistency", found)
 	}
 }

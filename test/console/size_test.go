@@ -93,6 +93,10 @@ func TestTwoHundredClusters(t *testing.T) {
 	for range 200 {
 		s.must(devices["meter-101-1"].Publish(s.ctx, harness.Message{Topic: "data", QoS: 1, Payload: make([]byte, 50_000)}))
 	}
+	s.must(harness.Eventually(s.ctx, "one alarm and eleven broken nodes", func() (bool, string) {
+		health, err := s.api().FleetHealth(s.ctx)
+		return len(health.Problems) == 12, fmt.Sprint(health, err)
+	}))
 	s.refused("stranded", 1)
 	s.refused(evil, 2)
 	s.written("start a move", func() error {
@@ -118,11 +122,21 @@ func TestTwoHundredClusters(t *testing.T) {
 	s.must(s.fleet.Gateways()[2].Stop(s.ctx))
 	b.types("Search", "meter-10")
 	b.sees("meter-101-1\nconnected", "meter-102-1\nunknown")
+	b.clicks("meter-102-1")
+	b.sees("It may be connected to a gateway that does not answer")
 	b.open("/sessions?window=0s")
 	b.sees("No answer from gw-3", "meter-101-1")
 	b.open("/gateways")
 	b.seesFirstRows("Gateways", "gw-3")
 	b.inspects(desktop, "gateways")
+
+	tablet := window{"tablet", 900, 900} // has the menu at the side, but little room for tables
+	b.do("narrow the window", chromedp.EmulateViewport(tablet.width, tablet.height))
+	for page, text := range map[string]string{"clusters": "site-199", "sessions": "meter-103-2", "gateways": "voter"} {
+		b.open("/" + page)
+		b.sees(text)
+		b.inspects(tablet, page)
+	}
 }
 
 func (b *browser) ranksSessions(w window) {

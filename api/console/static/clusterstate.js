@@ -1,7 +1,7 @@
 // The state of all broker clusters, from four requests however many clusters there are.
 import { h } from './dom.js'
 import { compareNames } from './browse.js'
-import { count } from './format.js'
+import { count, number } from './format.js'
 import { at, status } from './ui.js'
 import { nodesInWords, onStandby, troubleText } from './words.js'
 
@@ -63,5 +63,5 @@ export const clusterColumns = [
     const [kind, text] = nodesInWords(c.members)
     return status(kind, text)
   } },
-  { name: 'Connected', kind: 'number', sortKey: c => c.sessions, cell: c => count(c.sessions, 'device') },
+  { name: 'Connected', kind: 'number', sortKey: c => c.sessions, cell: c => number(c.sessions) },
 ]

@@ -2,7 +2,7 @@
 import { h, replace } from '../dom.js'
 import { browseTable } from '../browse.js'
 import { clusterColumns, loadClusters } from '../clusterstate.js'
-import { count } from '../format.js'
+import { number } from '../format.js'
 import { follow } from '../live.js'
 import { go } from '../main.js'
 import { at, button, head, notice, partial, status } from '../ui.js'
@@ -11,7 +11,7 @@ import { askCluster } from './clusterform.js'
 /** @type {typeof clusterColumns} */
 const columns = [
   ...clusterColumns,
-  { name: 'Recorded', kind: 'number', sortKey: c => c.devices, cell: c => count(c.devices, 'device') },
+  { name: 'Recorded', kind: 'number', sortKey: c => c.devices, cell: c => number(c.devices) },
   { name: 'Problem', kind: 'text',
     cell: c => c.problems.length > 0 && status(c.severity > 1 ? 'bad' : 'warn', c.problems.join('; ')) },
 ]

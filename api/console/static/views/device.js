@@ -4,7 +4,7 @@ import { call, can, url } from '../api.js'
 import { ago, bytes, deviceName, nodeName, number, time, words } from '../format.js'
 import { ask } from '../form.js'
 import { follow } from '../live.js'
-import { at, button, facts, head, notice, section, status, table } from '../ui.js'
+import { at, button, facts, head, notice, partial, section, status, table } from '../ui.js'
 import { cause, remedy } from '../words.js'
 import { values } from './changes.js'
 
@@ -40,7 +40,7 @@ export async function open(page, { key }) {
       { name: 'State', cell: n => n.problem ? status('bad', n.problem) : n.draining ? status('busy', 'draining') : status(n.state === 'up' ? 'ok' : 'bad', n.state) },
       { name: 'Why', cell: n => ({ pin: 'pinned', binding: 'it was there before', ring: 'next on the hash ring', rule: 'named by the rule' })[n.reason] || n.reason },
     ], explained.nodes) : null)
-    replace(session, live.items.length === 0 ? h('p', { class: 'muted' }, 'It is not connected.') : live.items.map(s => facts([
+    replace(session, live.items.length === 0 ? partial(live) || h('p', { class: 'muted' }, 'It is not connected.') : live.items.map(s => facts([
       ['Node', `${nodeName(s.node)} of ${s.cluster}`], ['Gateway', s.gateway_name || s.gateway], ['Since', time(s.since)], ['From', `${s.remote}, listener ${s.listener}`],
       ['MQTT', s.protocol], ['Client ID', s.client_id === key ? null : s.client_id], ['Sent', bytes(s.from_device)], ['Received', bytes(s.to_device)],
     ])))
@@ -144,6 +144,7 @@ function verdict(route, live, last) {
   if (s) return [status('ok', 'Connected'), h('span', `to ${nodeName(s.node) || 'a node'} of ${s.cluster} through ${s.gateway_name || s.gateway}`)]
   if (last?.event === 'refused') return [status('bad', 'Refused'), h('span', ago(last.last), ': ', cause(last), '. ', remedy(last.reason))]
   if (route.verdict === 'refuse') return [status('bad', 'Would be refused'), h('span', words(route.reason))]
+  if (live.partial) return [status('warn', 'Unknown'), h('span', 'It may be connected to a gateway that does not answer.')]
   return [status('off', 'Not connected'), last ? h('span', ago(last.last), last.event === 'ended' ? [': ', cause(last), '. ', remedy(last.reason)] : null) : null]
 }
 

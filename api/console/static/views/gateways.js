@@ -37,9 +37,9 @@ export async function open(page) {
       { name: 'State', cell: g => status(...gatewayState(g)) },
       { name: 'Role', cell: g => (g.leader ? 'leader' : { voter: 'voter', nonvoter: 'no vote' }[g.role] || 'not a member') + (g.zone ? `, zone ${g.zone}` : '') },
       { name: 'Connected', kind: 'number', cell: g => g.id in through ? count(through[g.id], 'device') : '–' },
-      { name: 'Messages/s', kind: 'number', cell: g => number(toRates(sumOf(g, 'messages'), series.step_seconds).at(-1)) },
+      { name: 'Messages/s', kind: 'number wide', cell: g => number(toRates(sumOf(g, 'messages'), series.step_seconds).at(-1)) },
       { name: 'Behind by', kind: 'number', cell: g => lag[g.id] === undefined ? '–' : count(lag[g.id], 'entry', 'entries') },
-      { name: 'Certificate', cell: g => expiry(used.items.find(c => c.gateway === g.id)) },
+      { name: 'Certificate', kind: 'wide', cell: g => expiry(used.items.find(c => c.gateway === g.id)) },
       { name: 'Release', cell: g => g.release || '–' },
       { name: '', kind: 'do', cell: g => g.liveness === 'alive' && !g.draining ? button('Drain', () => drain(g, describeDrainCost(g, gateways.items, counts)), { role: 'operate', label: `Drain ${g.name}` })
         : g.draining ? null : button('Remove', () => remove(g), { role: 'admin', label: `Remove ${g.name}` }) },

@@ -26,7 +26,7 @@ export async function open(page) {
   const range = selectTimeRange(page), health = makeHealthBox(), charts = makeCharts()
   const figures = h('div', { class: 'figures' }), moves = h('div'), refused = h('section')
   const tables = h('div', { class: 'columns' })
-  page.element.append(head('Overview', { actions: [range.element] }), health.element, moves, figures,
+  page.element.append(head('Overview', { actions: [range.element] }), health.element, figures, moves,
     h('div', { class: 'columns' }, charts.elements, refused), tables)
 
   /** Shows everything but the moves. */
@@ -40,7 +40,7 @@ export async function open(page) {
     const { clusters, counts } = fleet
     const names = Object.fromEntries(gateways.items.map((/** @type {Gateway} */ g) => [g.id, g.name]))
     clusters.sort((a, b) => b.severity - a.severity || b.sessions - a.sessions)
-    health.update(fleet.health, clusters, partial(counts, names))
+    health.update(fleet.health, clusters, partial(series.partial ? series : counts, names))
     charts.update(series, clusters.length)
     replace(figures, showFigures(series, counts.sessions, clusters.reduce((sum, c) => sum + c.devices, 0)))
     replace(refused, h('h2', `Refused in the ${range.text}`), showReasons(reasons.groups, since))
@@ -148,7 +148,7 @@ function showGateways(gateways, counts) {
   return showFirstRows('Gateways', at`/gateways`, [
     { name: 'Gateway', cell: g => g.name },
     { name: 'State', cell: g => showState(gatewayState(g)) },
-    { name: 'Connected', kind: 'number', cell: g => through.has(g.id) ? count(through.get(g.id), 'device') : '–' },
+    { name: 'Connected', kind: 'number', cell: g => number(through.get(g.id)) },
   ], gateways.sort((a, b) => isWell(a) - isWell(b) || compareNames(a.name, b.name)))
 }
 
