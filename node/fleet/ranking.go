@@ -58,6 +58,9 @@ func (f *Fleet) answerRank(ctx context.Context, r rankRequest) (rankReply, error
 			out.Top = append(out.Top, rankedSession{newSession(&page[0]), top.FromDevice, top.ToDevice})
 		}
 	}
+	if f.handOver.Load().Split() { // sessions left this process during the window
+		return rankReply{}, newUpgradingError()
+	}
 	return out, err
 }
 
