@@ -62,7 +62,7 @@ func (n *Node) closeParts(ctx context.Context) error {
 			defer next.Close()
 			n.finishParts(ctx)
 		} else if n.serving.Load() {
-			_ = n.awaitParts(ctx) // without the last reports of a predecessor, this stop counts as a crash
+			_ = n.awaitPredecessor(ctx) // without its last reports, this stop counts as a crash
 		}
 		if n.duties != nil {
 			n.duties()

@@ -30,7 +30,7 @@ type outgoing struct {
 
 // runUpgrade is an upgrade.Attempt. ctx ends when the gateway is told to stop.
 func (o *outgoing) runUpgrade(ctx context.Context, record *client.Upgrade) (_ *upgrade.Successor, err error) {
-	if err := o.awaitPredecessor(ctx); err != nil {
+	if err := o.n.awaitPredecessor(ctx); err != nil { // never three processes with sessions
 		return nil, err
 	}
 	if o.next, err = o.n.startSuccessor(ctx); err != nil {
@@ -45,18 +45,18 @@ func (o *outgoing) runUpgrade(ctx context.Context, record *client.Upgrade) (_ *u
 	return o.next, nil
 }
 
-// awaitPredecessor makes sure that a gateway never consists of three processes.
-func (o *outgoing) awaitPredecessor(ctx context.Context) error {
-	old := o.n.upgrader.Process.Predecessor
+// awaitPredecessor waits until the old process of the last upgrade has finished.
+func (n *Node) awaitPredecessor(ctx context.Context) error {
+	old := n.upgrader.Process.Predecessor
 	if old == nil {
 		return nil
 	}
 	select {
 	case <-old.Gone():
-		return o.n.awaitParts(ctx)
+		return n.awaitParts(ctx)
 	case <-ctx.Done():
 		return context.Cause(ctx)
-	case <-time.After(o.n.config.Shutdown.Timeout + goodbyeShare):
+	case <-time.After(n.config.Shutdown.Timeout + goodbyeShare):
 		return errors.New("the old process of the last upgrade has not ended yet")
 	}
 }

@@ -144,8 +144,8 @@ func (g *gateway) start(devices int, environ ...string) *gateway {
 		_ = unix.Kill(-g.first.Process.Pid, unix.SIGKILL)
 		_ = g.first.Wait()
 		g.awaitProcesses(0)
-		if g.t.Failed() {
-			g.t.Log(g.readLog())
+		if log := g.readLog(); g.t.Failed() || strings.Contains(log, "DATA RACE") || strings.Contains(log, "panic") {
+			g.t.Error(log)
 		}
 	})
 	g.awaitLog("turnout: ready")
