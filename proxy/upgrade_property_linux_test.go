@@ -88,9 +88,10 @@ func (x *lineage) failBatch(r *rand.Rand, b *handover.Batch) {
 	}
 }
 
-// upgradeWithFailures hands all sessions to a successor with other loops and another order of listeners.
+// upgradeWithFailures hands all sessions to a successor with other loops, either engine and another order of listeners.
 func (x *lineage) upgradeWithFailures(r *rand.Rand) {
 	x.change = func(g *Gateway) { g.traffic.loops = 1 + r.IntN(3) }
+	x.cfg.IOUring = r.IntN(2) == 0
 	x.cfg.Listeners = slices.Concat(x.cfg.Listeners[1:], x.cfg.Listeners[:1])
 	for x.start(); r.IntN(3) == 0; x.start() {
 		x.failBatch(r, x.freeze())
