@@ -102,12 +102,12 @@ func (l *Ledger) Switch(ctx context.Context, c fsm.SessionChange) error {
 }
 
 func (l *Ledger) confirmSwitch(ctx context.Context, c fsm.SessionChange) error {
+	if !l.writer.isSessionAt(ctx, c.Owner, c.At) {
+		return errElsewhere
+	}
 	if link := l.writer.readLink(); link.InOld() {
 		_, err := transit.Call[transit.None](ctx, link, callConfirm, c)
 		return err
-	}
-	if !l.writer.isSessionAt(ctx, c.Owner, c.At) {
-		return errElsewhere
 	}
 	return awaitResult(ctx, l.caller.tellAll(order{Key: c.Owner.Key}))
 }

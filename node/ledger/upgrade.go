@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -17,7 +18,7 @@ import (
 const (
 	callNotes    = "ledger-notes"
 	callConfirm  = "ledger-confirm"
-	callIsAt     = "ledger-is-at"
+	callPlaces   = "ledger-places"
 	callBaseline = "ledger-baseline"
 
 	pullPause = 10 * time.Millisecond
@@ -29,7 +30,8 @@ const (
 type staging struct {
 	link    *transit.Link // nil: no upgrade runs
 	staged  []*note
-	lent    map[uint64]*note // in the old process: notes that the successor is writing
+	lent    map[uint64]*note               // in the old process: notes that the successor is writing
+	places  map[fsm.SessionOwner]fsm.Place // in the old process: see LocateSession
 	lastID  uint64
 	results map[uint64]string // in the successor: errors of those notes, empty after success
 }
@@ -43,6 +45,7 @@ type lentNotes struct {
 // BeginHandOver implements transit.Part.
 func (l *Ledger) BeginHandOver(link *transit.Link) {
 	l.writer.startStaging(link)
+	l.tasks.start(func(ctx context.Context) { l.writer.followPlaces(ctx, link) })
 	seen := readBaseline(l.tables.Topology())
 	transit.Offer(link, callBaseline, func() baseline { return seen })
 	transit.Handle(link, callNotes, func(ctx context.Context, results map[uint64]string) (lentNotes, error) {
@@ -61,8 +64,11 @@ func (l *Ledger) JoinHandOver(link *transit.Link) (err error) {
 	transit.Handle(link, callConfirm, func(ctx context.Context, c fsm.SessionChange) (transit.None, error) {
 		return transit.None{}, l.confirmSwitch(ctx, c)
 	})
-	transit.Handle(link, callIsAt, func(ctx context.Context, c fsm.SessionChange) (bool, error) {
-		return l.writer.isSessionAt(ctx, c.Owner, c.At), nil
+	transit.Handle(link, callPlaces, func(_ context.Context, owners []fsm.SessionOwner) (places []fsm.Place, _ error) {
+		for _, o := range owners {
+			places = append(places, l.LocateSession(o))
+		}
+		return places, nil
 	})
 	l.inherited, err = transit.Fetch[*baseline](link, callBaseline)
 	return err
@@ -101,6 +107,7 @@ func (w *writer) startStaging(l *transit.Link) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.staging = staging{link: l, lent: map[uint64]*note{}, results: map[uint64]string{}}
+	w.staging.places = map[fsm.SessionOwner]fsm.Place{}
 }
 
 func (w *writer) readLink() *transit.Link {
@@ -116,14 +123,50 @@ func (w *writer) awaitsBindings() bool {
 	return w.staging.link != nil || time.Since(w.upgraded) < recordWait
 }
 
-// isSessionAt asks the tables, or those of the successor, which are newer.
-func (w *writer) isSessionAt(ctx context.Context, o fsm.SessionOwner, at fsm.Place) bool {
-	if l := w.readLink(); l.InOld() && l.Split() {
-		if there, err := transit.Call[bool](ctx, l, callIsAt, fsm.SessionChange{Owner: o, At: at}); err == nil {
-			return there
-		}
+// LocateSession returns the place of a session, and never blocks. The old process of an upgrade follows the tables of
+// its successor for the sessions that it is asked about.
+func (l *Ledger) LocateSession(o fsm.SessionOwner) fsm.Place { return l.writer.locateSession(o) }
+
+func (w *writer) locateSession(o fsm.SessionOwner) fsm.Place {
+	at := w.o.Tables.StoredSession(o.Key, o.Tenant).At
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.staging.link.InOld() {
+		at = cmp.Or(w.staging.places[o], at)
+		w.staging.places[o] = at
 	}
-	return w.o.Tables.Topology().SharesSessions(w.o.Tables.StoredSession(o.Key, o.Tenant).At, at)
+	return at
+}
+
+// isSessionAt is like locateSession, but waits for the successor's answer.
+func (w *writer) isSessionAt(ctx context.Context, o fsm.SessionOwner, at fsm.Place) bool {
+	if l := w.readLink(); l.InOld() {
+		w.fetchPlaces(ctx, l, o)
+	}
+	return w.o.Tables.Topology().SharesSessions(w.locateSession(o), at)
+}
+
+func (w *writer) fetchPlaces(ctx context.Context, l *transit.Link, owners ...fsm.SessionOwner) {
+	if !l.Split() || len(owners) == 0 {
+		return
+	}
+	w.pulling.Lock() // or an older answer could replace a newer one
+	defer w.pulling.Unlock()
+	places, _ := transit.Call[[]fsm.Place](ctx, l, callPlaces, owners) // after a failure, the last ones count
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for i := 0; i < len(places) && w.staging.link == l; i++ {
+		w.staging.places[owners[i]] = places[i]
+	}
+}
+
+func (w *writer) followPlaces(ctx context.Context, l *transit.Link) {
+	for pause(ctx, retryPause) && l.Context().Err() == nil {
+		w.mu.Lock()
+		owners := slices.Collect(maps.Keys(w.staging.places))
+		w.mu.Unlock()
+		w.fetchPlaces(ctx, l, owners...)
+	}
 }
 
 // lendNotes finishes the notes that the successor has written, and returns the new ones.

@@ -86,6 +86,19 @@ func TestCarryFinishesInTheOldProcess(t *testing.T) {
 	})
 }
 
+func TestOldProcessFollowsThePlacesOfItsCarries(t *testing.T) {
+	simulateUpgrade(t, func(old, next *world, pair *transittest.Pair) {
+		defer pair.Finish()
+		if old.arrive(east); old.LocateSession(pump) != east {
+			old.t.Error("it does not see its own switch")
+		}
+		next.arrive(west)
+		if old.settle(); old.LocateSession(pump) != west {
+			old.t.Error("it does not see a later switch")
+		}
+	})
+}
+
 func TestSuccessorRepeatsUnfinishedCopies(t *testing.T) {
 	simulateUpgrade(t, func(old, next *world, pair *transittest.Pair) {
 		next.store(west, values{"state": "open"})

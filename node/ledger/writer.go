@@ -47,7 +47,7 @@ type writer struct {
 	o       Options
 	tasks   *tasks
 	metrics *metrics
-	pulling sync.Mutex // held during pullNotes; taken before mu
+	pulling sync.Mutex // held while notes or places come from the other process; taken before mu
 
 	mu      sync.Mutex // guards the rest
 	queue   []*note

@@ -173,10 +173,19 @@ func (t *transfer) switchPublishes() {
 	})
 }
 
+// Locator is a Ledger that may know more than the tables, which stand still in the old process of an upgrade.
+type Locator interface {
+	// LocateSession must not block.
+	LocateSession(fsm.SessionOwner) fsm.Place
+}
+
 // isStillAtTarget reports whether no later connection has taken the session elsewhere.
 func (t *transfer) isStillAtTarget() bool {
 	tables, owner := t.carrier.tables, t.arrival.Owner
 	at := tables.StoredSession(owner.Key, owner.Tenant).At
+	if l, ok := t.carrier.ledger.(Locator); ok {
+		at = l.LocateSession(owner)
+	}
 	return at == t.arrival.At || tables.Topology().SharesSessions(at, t.arrival.At)
 }
 

@@ -4,11 +4,14 @@ package upgrading
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -24,6 +27,7 @@ const (
 	listenerWithoutHandOver
 	listenerAPI
 	listenerPeer
+	listenerApplications
 )
 
 // gateway is a process and its successors, which share a process group.
@@ -44,32 +48,41 @@ listeners:
   - {name: mqtts, address: "%[9]s", tls: {%[3]s, hand_over: true}}
   - {name: wss, address: "%[10]s", websocket_path: /mqtt, tls: {%[3]s, hand_over: true}}
   - {name: standard, address: "%[11]s", tls: {%[3]s}}
+  - {name: apps, address: "%[14]s", role: application, clusters: ["*"], users: [backend]}
 api: {address: "%[12]s"}
-peer: {address: "%[13]s", gossip_address: "%[4]s", join: [%[5]s], expect: 3}
+peer: {address: "%[13]s", gossip_address: "%[4]s", join: [%[5]s], expect: %[15]d}
+connect_wait: 60s
 upstream: {allow: [127.0.0.0/8]}
 bootstrap: {unknown: {policy: weighted}}
 webhook: {url: "%[6]s", secret_file: %[2]s/secret, offline_after: 1s, batch_interval: 100ms}
 upgrade: {keep_pid: false}
 `
 
-func (w *world) startGateway(i int, gossip []int, webhook string) *gateway {
-	g := &gateway{name: fmt.Sprint("gw-", i+1), ports: w.choosePorts(listenerPeer + 1)}
+func (w *world) startGateway(i int, gossip []int, webhook, release string) *gateway {
+	g := &gateway{name: fmt.Sprint("gw-", i+1), ports: w.choosePorts(listenerApplications + 1)}
 	base := filepath.Join(w.dir, g.name)
 	g.program, g.url = base+"-turnout", "http://"+loopback(g.ports[listenerAPI])
+	var join []string
+	for _, port := range gossip {
+		join = append(join, strconv.Quote(loopback(port)))
+	}
 	values := []any{
 		g.name, w.dir, fmt.Sprintf("cert_file: %s, key_file: %s", w.certificate.CertFile, w.certificate.KeyFile),
-		loopback(gossip[i]), fmt.Sprintf("%q, %q, %q", loopback(gossip[0]), loopback(gossip[1]), loopback(gossip[2])),
-		webhook,
+		loopback(gossip[i]), strings.Join(join, ", "), webhook,
 	}
 	for _, port := range g.ports {
 		values = append(values, loopback(port))
 	}
-	w.must(os.WriteFile(base+".yaml", fmt.Appendf(nil, configTemplate, values...), 0o600))
+	config := fmt.Appendf(nil, configTemplate, append(values, len(gossip))...)
+	if release != "" {
+		config = regexp.MustCompile(`, hand_over: true|.*role: application.*|upgrade: .*`).ReplaceAll(config, nil)
+	}
+	w.must(os.WriteFile(base+".yaml", config, 0o600))
 	log, err := os.Create(base + ".log")
 	w.must(err)
 	defer log.Close()
 	w.install(g)
-	cmd := exec.Command(g.program, "serve", "--config", base+".yaml")
+	cmd := exec.Command(cmp.Or(release, g.program), "serve", "--config", base+".yaml")
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Setpgid: true}
 	w.must(cmd.Start())
 	g.group = cmd.Process.Pid

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -38,7 +39,10 @@ type world struct {
 	webhook     receiver
 }
 
-func newWorld(t testing.TB) *world {
+func newWorld(t testing.TB) *world { return newWorldOf(t, "", "", "") }
+
+// newWorldOf starts a gateway for each path of an older release. An empty path stands for this one.
+func newWorldOf(t testing.TB, releases ...string) *world {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	t.Cleanup(cancel)
 	w := &world{t: t, ctx: ctx, dir: t.TempDir()}
@@ -60,13 +64,17 @@ func newWorld(t testing.TB) *world {
 	server := httptest.NewServer(&w.webhook)
 	t.Cleanup(server.Close)
 	w.must(os.WriteFile(filepath.Join(w.dir, "secret"), []byte("0123456789abcdef0123456789abcdef\n"), 0o600))
-	gossip := w.choosePorts(3)
+	gossip := w.choosePorts(len(releases))
 	for i := range gossip {
-		w.gateways = append(w.gateways, w.startGateway(i, gossip, server.URL))
+		w.gateways = append(w.gateways, w.startGateway(i, gossip, server.URL, releases[i]))
 	}
 	w.awaitFleet()
 	w.addCluster("plain", nil)
-	w.addCluster("secure", &client.UpstreamTLS{CA: "file:" + w.authority.CAFile(), HandOver: true})
+	secure := &client.UpstreamTLS{CA: "file:" + w.authority.CAFile(), HandOver: true}
+	if cmp.Or(releases...) != "" {
+		secure = nil // an older release holds the switch back
+	}
+	w.addCluster("secure", secure)
 	return w
 }
 
@@ -97,7 +105,7 @@ func (w *world) choosePorts(n int) []int {
 
 func loopback(port int) string { return fmt.Sprint("127.0.0.1:", port) }
 
-// awaitFleet waits until each gateway is ready, knows a leader and sees three voters alive.
+// awaitFleet waits until each gateway is ready, knows a leader and sees all voters alive.
 func (w *world) awaitFleet() {
 	for _, g := range w.gateways {
 		w.await(g.name+" to be well", func() error {
@@ -108,7 +116,7 @@ func (w *world) awaitFleet() {
 			g.id = status.ID
 			all, err := g.api.Gateways(w.ctx)
 			unwell := func(g client.Gateway) bool { return g.Role != "voter" || g.Liveness != "alive" }
-			if len(all) != 3 || slices.ContainsFunc(all, unwell) {
+			if len(all) != len(w.gateways) || slices.ContainsFunc(all, unwell) {
 				return fmt.Errorf("%+v, %v", all, err)
 			}
 			return nil
@@ -184,6 +192,8 @@ func (w *world) readBrokerLogs() map[string]logged {
 
 // receiver collects the events of the webhook.
 type receiver struct {
+	down atomic.Bool
+
 	mu     sync.Mutex
 	seen   map[string]bool // a delivery may be repeated, with the same source and ID
 	events []string        // such as "device.online meter-7"
@@ -191,7 +201,7 @@ type receiver struct {
 
 func (r *receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	var batch []struct{ Source, ID, Type, Subject string }
-	if err := json.NewDecoder(req.Body).Decode(&batch); err != nil {
+	if err := json.NewDecoder(req.Body).Decode(&batch); err != nil || r.down.Load() {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return
 	}
