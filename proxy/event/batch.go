@@ -69,10 +69,13 @@ func (l *callList) find(c *Conn) *uring.Call {
 // remove drops the call that find has returned.
 func (l *callList) remove(c *Conn) { l.conns[*l.entry(c)] = nil }
 
+// pays reports whether n calls should go through the ring.
+func (b *batch) pays(n int) bool { return b.ring != nil && n >= b.least }
+
 // planRead adds a read for a connection that has become readable. It leaves out one whose handler has stopped reading:
 // its bytes must stay in the kernel to hold the peer back.
 func (b *batch) planRead(c *Conn) {
-	if c.handler == nil || c.has(fCanRead|fEOF|fConnecting|fHandshake) || c.x != nil && len(c.x.unread) > 0 {
+	if c.has(fCanRead|fEOF|fConnecting|fHandshake) || c.x != nil && len(c.x.unread) > 0 {
 		return
 	}
 	b.reads.add(c, uring.Call{Op: uring.Recv, FD: c.fd, Data: b.ahead[b.reads.n*aheadBytes:][:aheadBytes]})
@@ -130,7 +133,7 @@ func (b *batch) end() {
 
 // run returns how many of the calls the ring has made.
 func (b *batch) run(calls []uring.Call) int {
-	if len(calls) < b.least {
+	if !b.pays(len(calls)) {
 		return 0
 	}
 	return b.ring.Run(calls)

@@ -91,18 +91,23 @@ func (e *epoll) busy() bool { return e.last > 0 }
 func (e *epoll) dispatch(l *Loop) {
 	e.last = e.n
 	for events := range slices.Chunk(e.events[:e.n], uring.MaxCalls) {
-		if l.batch.ring == nil || len(events) < l.batch.least {
-			e.serveEvents(l, events)
+		if !l.batch.pays(len(events)) {
+			serveEvents(l, events)
 			continue
 		}
 		for i := range events {
-			if c := findConn(l, &events[i]); c != nil && events[i].Events&unix.EPOLLIN != 0 {
+			if c := findConn(l, &events[i]); c != nil && c.handler != nil && events[i].Events&unix.EPOLLIN != 0 {
 				l.batch.planRead(c)
 			}
 		}
 		l.batch.begin()
-		e.serveEvents(l, events)
+		serveEvents(l, events)
 		l.batch.end()
+	}
+	for _, ev := range e.events[:e.n] {
+		if ev.Pad == 0 && ev.Fd > 0 && int(ev.Fd) <= len(e.listeners) && e.listeners[ev.Fd-1] != nil {
+			e.listeners[ev.Fd-1].accept(1 + e.n/4)
+		}
 	}
 	e.n = 0
 }
@@ -116,17 +121,9 @@ func findConn(l *Loop, ev *unix.EpollEvent) *Conn {
 	return c
 }
 
-func (e *epoll) serveEvents(l *Loop, events []unix.EpollEvent) {
+func serveEvents(l *Loop, events []unix.EpollEvent) {
 	for i := range events {
 		ev := &events[i]
-		if ev.Pad == 0 {
-			if ev.Fd > 0 && int(ev.Fd) <= len(e.listeners) {
-				if a := e.listeners[ev.Fd-1]; a != nil {
-					a.accept(1 + e.n/4)
-				}
-			}
-			continue
-		}
 		c := findConn(l, ev)
 		if c == nil {
 			continue

@@ -103,22 +103,40 @@ func (g *Group) each(f func(*Loop)) {
 	wg.Wait()
 }
 
-// take makes a connection of an accepted socket, on its loop.
-func (ln *Listener) take(l *Loop, s socket, remote netip.AddrPort) {
-	if ln.closed.Load() {
-		s.close()
-		return
+// arrival is an accepted socket on its way to a loop.
+type arrival struct {
+	socket socket
+	remote netip.AddrPort
+	conn   *Conn
+}
+
+// take makes connections of accepted sockets, on their loop and outside of a batch.
+func (ln *Listener) take(l *Loop, arrivals ...arrival) {
+	batched := l.batch.pays(len(arrivals))
+	for i := range arrivals {
+		c := l.adopt(arrivals[i].socket, fCanWrite)
+		if arrivals[i].conn = c; ln.opts.DeferAccept {
+			if batched {
+				l.batch.planRead(c)
+			}
+			c.flags |= fCanRead | fTopRead
+		}
 	}
-	f := fCanWrite
-	if ln.opts.DeferAccept {
-		f |= fCanRead | fTopRead
+	if batched {
+		l.batch.begin()
+		defer l.batch.end()
 	}
-	c := l.adopt(s, f)
-	l.accepted, l.acceptedFrom = c, remote
-	ln.accept(c)
-	l.accepted = nil
-	if s.port != nil && !c.has(fClosed) {
-		s.port.start()
+	for _, a := range arrivals {
+		if ln.closed.Load() {
+			a.conn.Close()
+			continue
+		}
+		l.accepted, l.acceptedFrom = a.conn, a.remote
+		ln.accept(a.conn)
+		l.accepted = nil
+		if a.socket.port != nil && !a.conn.has(fClosed) {
+			a.socket.port.start()
+		}
 	}
 }
 
@@ -159,7 +177,7 @@ func (ln *Listener) acceptPortable() {
 		next++
 		p := newPort(l, nc)
 		l.load.Add(1) // from now on, as in acceptor.give
-		if !l.Post(func() { l.load.Add(-1); ln.take(l, socket{fd: -1, port: p}, p.remote()) }) {
+		if !l.Post(func() { l.load.Add(-1); ln.take(l, arrival{socket: socket{fd: -1, port: p}, remote: p.remote()}) }) {
 			l.load.Add(-1)
 			p.close()
 		}

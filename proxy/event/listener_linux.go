@@ -2,7 +2,6 @@ package event
 
 import (
 	"net"
-	"net/netip"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -100,37 +99,46 @@ func (a *acceptor) disable() {
 	_ = a.loop.poll.ep.control(unix.EPOLL_CTL_DEL, a.ln.fd, 0, 0, 0) // fails when it is paused already
 }
 
+// maxArrivals is how many accepted sockets go to one loop together, where they share a batch.
+const maxArrivals = 16
+
 // accept takes up to n connections. Those that are left wake a loop again.
 func (a *acceptor) accept(n int) {
-	for range n {
-		if a.ln.closed.Load() {
-			return
-		}
+	arrivals := make([]arrival, 0, maxArrivals)
+	for ; n > 0 && !a.ln.closed.Load(); n-- {
 		fd, err := sysAccept(a.ln.fd, &a.from)
-		if err == ErrAgain {
-			return
-		}
 		if err != nil {
-			a.fail(err)
-			return
+			if err != ErrAgain {
+				a.fail(err)
+			}
+			break
 		}
 		a.pause = 0
-		a.give(socket{fd: fd}, a.from.get())
+		if arrivals = append(arrivals, arrival{socket: socket{fd: fd}, remote: a.from.get()}); len(arrivals) == maxArrivals {
+			a.give(arrivals)
+			arrivals = arrivals[:0]
+		}
+	}
+	if len(arrivals) > 0 {
+		a.give(arrivals)
 	}
 }
 
-// give hands the connection to the loop that should have it.
-func (a *acceptor) give(s socket, from netip.AddrPort) {
+// give hands the connections to the loop that should have them.
+func (a *acceptor) give(arrivals []arrival) {
 	to := a.ln.group.lighter(a.loop)
 	if to == a.loop {
-		a.ln.take(to, s, from)
+		a.ln.take(to, arrivals...)
 		return
 	}
-	ln := a.ln
-	to.load.Add(1) // from now on, or the next ones would be given to it as well before it comes to this one
-	if !to.Post(func() { to.load.Add(-1); ln.take(to, s, from) }) {
-		to.load.Add(-1)
-		s.close()
+	ln, n, passed := a.ln, int64(len(arrivals)), make([]arrival, len(arrivals))
+	copy(passed, arrivals)
+	to.load.Add(n) // from now on, or the next ones would be given to it as well before it comes to these
+	if !to.Post(func() { to.load.Add(-n); ln.take(to, passed...) }) {
+		to.load.Add(-n)
+		for _, lost := range passed {
+			lost.socket.close()
+		}
 	}
 }
 
