@@ -37,7 +37,7 @@ const label = "turnout"
 type Config struct {
 	Life      context.Context // ends dials
 	Address   string          // where to listen, "host:port" over UDP and TCP
-	LastPort  int             // replaces port 0 in Address
+	LastPort  int             // replaces port 0 in Address, if it is still free
 	Advertise string          // how others reach it if not at Address, "host:port"
 	Allow     []net.IPNet     // accept only traffic from these networks; empty for any
 	Keys      [][]byte        // the first one encrypts; none for gossip without encryption
@@ -97,7 +97,11 @@ func Open(c Config) (*Gossip, error) {
 		host = bind.IP.String()
 	}
 	lines := log.New(mismatchFilter{liblog.NewWriter(g.logger), g.noteMismatch}, "", 0)
-	g.transport, err = listen(c.Life, &memberlist.NetTransportConfig{BindAddrs: []string{host}, BindPort: cmp.Or(bind.Port, c.LastPort), Logger: lines}, c.Allow)
+	at := &memberlist.NetTransportConfig{BindAddrs: []string{host}, BindPort: cmp.Or(bind.Port, c.LastPort), Logger: lines}
+	if g.transport, err = listen(c.Life, at, c.Allow); err != nil && at.BindPort != bind.Port {
+		at.BindPort = 0
+		g.transport, err = listen(c.Life, at, c.Allow)
+	}
 	if err != nil {
 		return nil, err
 	}
