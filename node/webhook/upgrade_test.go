@@ -43,7 +43,7 @@ func TestUpgradeWithoutTheDirectory(t *testing.T) {
 		t.Errorf("the old process wrote %v", files)
 	}
 	stopNext := run(t, next)
-	eventually(t, "the events", func() bool { _, n := r.count(); return n >= 2 })
+	eventually(t, "the events", func() bool { b := next.Backlog(); return b.Done >= 2 && b.Done == b.Last })
 	stopNext()
 	if got := r.last; len(got) != 2 || got[0].ID != old.epoch+"-1" || got[1].Subject != "gone" || got[1].Type != offline {
 		t.Errorf("got %+v", got)
