@@ -1,4 +1,5 @@
-// Package transittest plays a hand-over between parts in one process.
+// Package transittest plays a hand-over between parts in one process, over a pipe in memory. Tests of the parts
+// use it to let an upgrade succeed, or to kill either side. It moves no sessions.
 package transittest
 
 import (
@@ -6,22 +7,27 @@ import (
 	"log/slog"
 	"net"
 	"sync"
-	"testing"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/node/transit"
 )
 
+// Test is the part of *testing.T that a Pair needs.
+type Test interface {
+	Context() context.Context
+	Fatal(...any)
+}
+
 // Pair is an old process and its successor. One of Finish, KillSuccessor and KillOld must end the hand-over.
 type Pair struct {
-	t         testing.TB
+	t         Test
 	old, next *transit.Transit
 	stop      context.CancelFunc
 	following sync.WaitGroup
 }
 
 // Start returns when the successor may serve. The parts come in pairs, the old one first.
-func Start(t testing.TB, parts ...transit.Part) *Pair {
+func Start(t Test, parts ...transit.Part) *Pair {
 	var sides [2]transit.Transit
 	for i, part := range parts {
 		side := &sides[i%2]
