@@ -3,7 +3,10 @@
 # The first argument is "configure" from dpkg, 1 (first installation) or 2 (upgrade) from rpm.
 set -e
 config=/etc/turnout/turnout.yaml
+unit=/usr/lib/systemd/system/turnout.service
+previous_unit=/run/turnout.previous-unit
 own_unit=/etc/systemd/system/turnout.service
+retry="systemctl kill --kill-who=main --signal=USR2 turnout"
 
 say() { echo "turnout: $*"; }
 
@@ -22,6 +25,75 @@ accepted() {
 	say "this release rejects $config:"
 	echo "$problem"
 	return 1
+}
+
+read_property() { systemctl show --value --property "$1" turnout.service; }
+
+read_settings() { sed '/^#/d; /^$/d' "$1"; }
+
+# is_restart_denied asks Debian's policy-rc.d, which deb-systemd-invoke does not do for a signal.
+is_restart_denied() {
+	[ -x /usr/sbin/policy-rc.d ] || return 1
+	/usr/sbin/policy-rc.d turnout.service restart
+	[ $? = 101 ]
+}
+
+# can_hand_over reports whether the running gateway has sent systemd a status. It has not if its release cannot hand
+# over, or if it started under a unit that forbids it. A process keeps the sandbox that it started in.
+can_hand_over() { [ "$(read_property StatusText)" ]; }
+
+# await_result waits until the gateway's status differs from $1 and no upgrade runs, and sets $status. It fails with
+# a message if the service ends or the time is up. The gateway itself gives up on a successor that makes no progress.
+await_result() {
+	waited=0
+	while :; do
+		status=$(read_property StatusText)
+		if ! systemctl is-active --quiet turnout.service || [ "$(read_property InvocationID)" != "$invocation" ]; then
+			say "the service stopped during the hand-over, which disconnects its devices. See: journalctl -u turnout"
+			return 1
+		fi
+		case "$status" in
+		"$1") limit=30 ;;
+		*": "*) return 0 ;;
+		"upgrade "*" running") limit=600 ;;
+		*) return 0 ;;
+		esac
+		if [ "$waited" -ge "$limit" ]; then
+			say "the hand-over has no result after $limit s, and the old release may still run. See: systemctl status turnout"
+			return 1
+		fi
+		sleep 1
+		waited=$((waited + 1))
+	done
+}
+
+# hand_over has the gateway pass its sessions to the new program. After a failure the operator decides about a restart.
+hand_over() {
+	say "handing the sessions over to the new program"
+	invocation=$(read_property InvocationID)
+	await_result "" || return 0 # the gateway ignores the signal during another upgrade
+	if ! systemctl kill --kill-who=main --signal=USR2 turnout.service; then
+		say "the hand-over did not start. See: systemctl status turnout"
+		return 0
+	fi
+	await_result "$status" || return 0
+	say "$status"
+	case "${status%%:*}" in
+	*" succeeded")
+		program=$(readlink "/proc/$(read_property MainPID)/exe") || program=/usr/bin/turnout
+		if [ "${program% (deleted)}" != /usr/bin/turnout ]; then
+			say "the service runs $program, not the program of this package"
+		fi
+		;;
+	*)
+		say "the new release is installed, but the old process keeps running."
+		say "to try again: $retry"
+		say "to restart instead, which reconnects the devices: systemctl restart turnout"
+		;;
+	esac
+	if [ "$unit_changed" ]; then
+		say "the unit has changed. Its new limits and sandbox apply after: systemctl restart turnout"
+	fi
 }
 
 # without_systemd ends the script where nothing starts services, for example in a container or a chroot.
@@ -48,6 +120,12 @@ if [ -e /run/turnout.installing ]; then
 	new=yes
 fi
 
+unit_changed=
+if [ -e "$previous_unit" ]; then
+	[ "$(read_settings "$previous_unit")" = "$(read_settings "$unit")" ] || unit_changed=yes
+	rm "$previous_unit"
+fi
+
 if [ -f "$own_unit" ] && [ ! -L "$own_unit" ]; then
 	say "$own_unit exists and is kept. It replaces the unit of this package; the service is not restarted."
 	exit 0
@@ -65,10 +143,15 @@ if [ "$new" ]; then
 		say "the service is not started. Correct the file, then: systemctl start turnout"
 	fi
 elif systemctl is-active --quiet turnout.service; then
-	if accepted; then
-		say "restarting the gateway; it ends its sessions at shutdown.close_rate first"
-		service restart
+	can_hand_over || retry="systemctl restart turnout"
+	if ! accepted; then
+		say "the old process keeps running. Correct the file, then: $retry"
+	elif is_restart_denied; then
+		say "policy-rc.d forbids a restart, so the old process keeps running. To upgrade it: $retry"
+	elif can_hand_over; then
+		hand_over
 	else
-		say "the old process keeps running. Correct the file, then: systemctl restart turnout"
+		say "restarting the gateway, because it cannot hand its sessions over; it ends them at shutdown.close_rate first"
+		service restart
 	fi
 fi

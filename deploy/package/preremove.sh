@@ -5,6 +5,14 @@ own_unit=/etc/systemd/system/turnout.service
 
 case "$1" in
 remove | 0) ;;
+upgrade)
+	# The scripts of an older package may restart the service without noticing that it fails.
+	if dpkg --compare-versions "$2" lt "$(dpkg-query --show turnout | cut -f 2)"; then
+		echo "turnout: this is a downgrade. An older release cannot read data of a newer feature level."
+		echo "turnout: check it with: turnout health --ready. If it does not start, install the newer package again."
+	fi
+	exit 0
+	;;
 *) exit 0 ;;
 esac
 if [ -f "$own_unit" ] && [ ! -L "$own_unit" ]; then

@@ -16,10 +16,13 @@ for name in systemctl deb-systemd-invoke; do
 done
 : >/var/log/asked`
 
-// nextVersion makes /tmp/next.deb of the package, as a later release.
-func (m *machine) nextVersion(deb, version string) {
+// nextVersion makes /tmp/next.deb of the package, as another release. The edits are commands that change its files.
+func (m *machine) nextVersion(deb, version string, edits ...string) {
 	m.t.Helper()
-	m.run(`rm -rf /tmp/next && dpkg-deb -R ` + deb + ` /tmp/next && sed -i 's/^Version:.*/Version: ` + version + `/' /tmp/next/DEBIAN/control && dpkg-deb -Zgzip -z1 -b /tmp/next /tmp/next.deb`)
+	m.run(`set -e; rm -rf /tmp/next; dpkg-deb -R ` + deb + ` /tmp/next; cd /tmp/next
+sed -i 's/^Version:.*/Version: ` + version + `/' DEBIAN/control
+` + strings.Join(edits, "\n") + `
+dpkg-deb -Znone -b . /tmp/next.deb`)
 }
 
 // TestPackage installs the deb on a fresh machine, connects a device through the gateway, upgrades and removes it.
