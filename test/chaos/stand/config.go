@@ -94,6 +94,7 @@ peer:
   expect: %[8]d
 upstream: {allow: ["10.0.0.0/8"]}
 bootstrap: {unknown: {policy: weighted}}
+upgrade: {timeout: 1m}
 `, name, mqttPort, apiPort, peerPort, address, gossipPort, strings.Join(join, ", "), voters, tokensFile, peersDir,
 		applicationPort)
 }

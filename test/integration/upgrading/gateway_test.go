@@ -37,6 +37,7 @@ type gateway struct {
 	ports         []int
 	api           *client.Client
 	group         int
+	firstPID      int
 	installs      int
 }
 
@@ -55,7 +56,7 @@ connect_wait: 60s
 upstream: {allow: [127.0.0.0/8]}
 bootstrap: {unknown: {policy: weighted}}
 webhook: {url: "%[6]s", secret_file: %[2]s/secret, offline_after: 1s, batch_interval: 100ms}
-upgrade: {keep_pid: false}
+upgrade: {keep_pid: false, timeout: 1m}
 `
 
 func (w *world) startGateway(i int, gossip []int, webhook, release string) *gateway {
@@ -82,13 +83,14 @@ func (w *world) startGateway(i int, gossip []int, webhook, release string) *gate
 	w.must(err)
 	defer log.Close()
 	w.install(g)
+	g.group = w.startGroup()
 	cmd := exec.Command(cmp.Or(release, g.program), "serve", "--config", base+".yaml")
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Setpgid: true}
+	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Setpgid: true, Pgid: g.group}
 	w.must(cmd.Start())
-	g.group = cmd.Process.Pid
+	g.firstPID = cmd.Process.Pid
 	w.t.Cleanup(func() {
 		w.kill(g)
-		_ = cmd.Wait() // only now, so that nobody else can get the number of the group
+		_ = cmd.Wait()
 		if text, _ := os.ReadFile(log.Name()); w.t.Failed() {
 			w.t.Logf("end of the log of %s:\n%s", g.name, text[max(0, len(text)-12000):])
 		}
@@ -96,6 +98,17 @@ func (w *world) startGateway(i int, gossip []int, webhook, release string) *gate
 	g.api, err = client.New(client.Options{URL: g.url})
 	w.must(err)
 	return g
+}
+
+// startGroup returns a new process group, which kills itself if the test dies. Successors inherit no Pdeathsig.
+func (w *world) startGroup() int {
+	guard := exec.Command("sh", "-c", "read line; kill -9 -$$")
+	guard.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	alive, err := guard.StdinPipe()
+	w.must(err)
+	w.must(guard.Start())
+	w.t.Cleanup(func() { _, _ = alive.Close(), guard.Wait() })
+	return guard.Process.Pid
 }
 
 func (w *world) kill(g *gateway) {

@@ -118,7 +118,7 @@ func TestOnlyANewReceiverHearsOfKeptSessions(t *testing.T) {
 	w.must(os.WriteFile(file, bytes.Replace(config, []byte(`", secret_file`), []byte(`/new", secret_file`), 1), 0o600))
 	for _, g := range w.gateways {
 		w.install(g)
-		w.must(syscall.Kill(g.group, syscall.SIGUSR2))
+		w.must(syscall.Kill(g.firstPID, syscall.SIGUSR2))
 	}
 	for _, g := range w.gateways {
 		w.awaitProcesses(g, g.program)
@@ -177,7 +177,7 @@ func TestCrashedOldProcessCausesAReset(t *testing.T) {
 		_, expect := w.splitGateway(g)
 		late := w.connectNumber(g, 100)
 		w.awaitEvents("device.online", late)
-		w.must(syscall.Kill(g.group, syscall.SIGKILL))
+		w.must(syscall.Kill(g.firstPID, syscall.SIGKILL))
 		expect(client.UpgradeDone)
 		w.awaitEvents("gateway.reset", []*device{{id: g.name}})
 		w.awaitEvents("device.online", late)
