@@ -93,6 +93,9 @@ func (t *truth) judgeCommand(e history.Event, published []history.Event) string 
 		}
 	case len(published) == 0 || published[0].Node != e.Node || published[0].Device != e.Device:
 		return "that node did not get it"
+	case e.Text != "offline" && t.hasFault(lookBack(e, 0), func(f *span) bool {
+		return handsOver(f) && (s == nil || f.has(s.gateway, history.HandOver))
+	}): // a gateway that loads its tables cannot be searched, so the command goes to the device's recorded node
 	case s != nil && (e.Text == "offline" || e.Node != s.node && !t.isCutOff(lately, e.Gateway, s.gateway)):
 		return "the device was at " + s.node + " through " + s.gateway
 	case published[0].At > plus(e.Call, searchTime): // a search that timed out must not claim "offline"
