@@ -96,7 +96,8 @@ func TestSearch(t *testing.T) {
 			b := newBrowser(t, s.ctx, s.fleet.Gateways()[0].URL(), w)
 			b.open("/devices")
 			b.sees("500 devices and more")
-			if err := b.eventually("the end of the list", func() (bool, string) {
+			// A hundred pages take longer than one look on a busy machine.
+			if err := harness.Eventually(s.ctx, "the end of the list", func() (bool, string) {
 				rows, err := chromedp.Run(b.ctx, chromedp.Evaluate[int](`scrollTo(0, document.body.scrollHeight), document.querySelectorAll('[role=row]').length`))
 				if rows > 200 {
 					t.Fatalf("%d rows are elements at once", rows)

@@ -32,9 +32,12 @@ function splitKeys(keys) {
 export function watchPresence(page) {
   /** @type {Map<HTMLElement, string>} */
   const cells = new Map()
+  let loading = false
 
-  /** Asks about the devices of all cells. */
+  /** Asks about the devices of all cells. One request at a time leaves the browser's connections to the list. */
   async function load() {
+    if (loading) return loadSoon()
+    loading = true
     for (const cell of cells.keys()) if (!cell.isConnected) cells.delete(cell)
     for (const keys of splitKeys([...cells.values()])) {
       const answer = await page.get('/v1/devices:presence', { keys: JSON.stringify(keys) }).catch(() => null)
@@ -45,8 +48,10 @@ export function watchPresence(page) {
         cell.title = state === 'unknown' ? 'A gateway did not answer. The device may be connected there.' : ''
       }
     }
+    loading = false
   }
 
+  /** @type {() => void} */
   const loadSoon = page.soon(load, 250)
   page.every(5, load)
   return (/** @type {string} */ key) => {
