@@ -285,7 +285,8 @@ func (p *pendingConn) abandonAttempt(outcome string) {
 	case u.race != nil:
 		u.race.Cancel()
 	case u.conn == nil:
-	case u.sent && u.connected && (u.conn.Held() == 0 || p.stage == stageAuth): // during AUTH, held bytes came after the CONNECT
+	// Held sends a CONNECT that waits in a batch, so u.connected may lag. During AUTH, held bytes came after the CONNECT.
+	case u.sent && (u.conn.Held() == 0 || p.stage == stageAuth) && u.conn.Connected():
 		p.ls.disconnect(u.conn)
 	default:
 		u.conn.Close() // the node does not have the whole CONNECT, so there is no will
