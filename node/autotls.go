@@ -90,6 +90,12 @@ func (c *Config) PrepareTLS(ctx context.Context, environ []string) error {
 	return derivePeerAddresses(&c.Peer, seed)
 }
 
+// LacksCertificate reports whether [Config.PrepareTLS] would redeem an invite or create an authority.
+func (c *Config) LacksCertificate() bool {
+	_, err := invite.DirIn(c.DataDir).Certificate()
+	return c.Peer.AutoTLS && errors.Is(err, fs.ErrNotExist)
+}
+
 // readStoredName returns the content of fileName, empty if there is none.
 func (c *Config) readStoredName() string {
 	text, _ := os.ReadFile(filepath.Join(c.DataDir, fileName))

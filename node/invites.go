@@ -97,6 +97,9 @@ func (v *invites) answerCall(_ context.Context, request []byte) ([]byte, error) 
 	if v.authority == nil {
 		return nil, fsm.NewError(fsm.CodeNotFound, "", "this gateway does not have the authority's key")
 	}
+	if err := v.peer.CheckActive(); err != nil { // two processes that rewrite the file could revive a used invite
+		return nil, err
+	}
 	ttl, err := time.ParseDuration(string(request))
 	if err != nil {
 		return nil, fmt.Errorf("parse request: %w", err)

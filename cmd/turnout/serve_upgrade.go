@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"runtime/debug"
@@ -18,6 +19,9 @@ func (a *app) checkAsSuccessor(file string, load func() (node.Config, error)) fu
 		cfg, err := load()
 		if err == nil {
 			err = a.process.Predecessor.CheckDataDir(cfg.DataDir)
+		}
+		if err == nil && cfg.LacksCertificate() { // it would outlast a dry run or a rollback, and turn TLS on for good
+			err = errors.New("peer.auto_tls: getting the first certificate needs a restart")
 		}
 		return cfg, err
 	}

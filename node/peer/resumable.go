@@ -161,6 +161,14 @@ func (r *Resumable) Status() Status {
 
 var errSuspended = errors.New("the gateway is being upgraded")
 
+// CheckActive returns fsm.ErrNoLeader while the data directory is lent to another process.
+func (r *Resumable) CheckActive() error {
+	if r.current.Load().frozen != nil {
+		return fsm.NewError(fsm.CodeNoLeader, "", "%v; try again", errSuspended)
+	}
+	return nil
+}
+
 // OpenStream is [Peer.OpenStream].
 func (r *Resumable) OpenStream(ctx context.Context, id fsm.GatewayID, name string) (net.Conn, error) {
 	if p := r.current.Load(); p.frozen == nil {

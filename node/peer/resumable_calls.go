@@ -88,6 +88,9 @@ func (r *Resumable) Remove(ctx context.Context, id fsm.GatewayID, force bool, by
 
 // SaveSnapshot is [Peer.SaveSnapshot].
 func (r *Resumable) SaveSnapshot(ctx context.Context, w io.Writer) (backup.Header, error) {
+	if err := r.CheckActive(); err != nil {
+		return backup.Header{}, err
+	}
 	return r.current.Load().SaveSnapshot(ctx, w)
 }
 

@@ -29,6 +29,10 @@ func TestUnfitSuccessorChangesNothing(t *testing.T) {
 		"file descriptors":                            func() { g.installScript(fmt.Sprintf(`ulimit -n 300; exec %q "$@"`, turnout)) },
 		"unknown key.*listners|listners.*unknown key": func() { g.writeFile("config", "listners: []") },
 		"data_dir: a change":                          func() { g.writeFile("config", "data_dir: other") },
+		"level 99 is in force":                        func() { g.installFault("raise check 1") },
+		"first certificate needs a restart": func() {
+			g.writeFile("config", strings.Replace(anyPorts, "peer: {", "peer: {auto_tls: true, ", 1)+"listeners: ["+mqtt+"]")
+		},
 		"address already in use": func() {
 			g.configureListeners(mqtt + `, {name: b, address: "[::ffff:127.0.0.1]:` + portOf(g.broker.Address()) + `"}`)
 		},
@@ -112,12 +116,18 @@ func (g *gateway) holdUpgrade(at string) {
 
 func TestOldProcessServesWithoutItsData(t *testing.T) {
 	t.Parallel()
-	g := newGateway(t).start(3)
-	defer g.watchReadiness()()
+	g := newGateway(t)
+	g.first.Args = append(g.first.Args, "--auto-tls")
+	defer g.start(3).watchReadiness()()
 	g.holdUpgrade("load 1")
 	g.checkService(0)
 	g.awaitCommand("status")
 	g.awaitCommand("session", "list")
+	for _, args := range [][]string{{"gateway", "invite"}, {"snapshot", "save", g.dir + "/backup"}} {
+		if _, err := g.runCommand(args...); !strings.Contains(fmt.Sprint(err), "503 no_leader") {
+			t.Errorf("%s: %v", args, err)
+		}
+	}
 	if _, err := g.runCommand("gateway", "upgrade", "gw"); !strings.Contains(fmt.Sprint(err), "already running") {
 		t.Errorf("second upgrade: %v", err)
 	}

@@ -50,7 +50,7 @@ func relayWithFault(fault string) {
 		for m, err := from.readMessage(); err == nil; m, err = from.readMessage() {
 			if m.name == request {
 				if count--; count == 0 {
-					injectFault(action, next.child.Pid)
+					injectFault(action, next.child.Pid, &m)
 				}
 			}
 			_ = to.writeMessage(m)
@@ -62,8 +62,10 @@ func relayWithFault(fault string) {
 	os.Exit(must(next.child.Wait()).ExitCode())
 }
 
-func injectFault(action string, pid int) {
+func injectFault(action string, pid int, m *message) {
 	switch action {
+	case "raise": // as if a later release had raised the feature level
+		m.data = regexp.MustCompile(`"level":\d+`).ReplaceAll(m.data, []byte(`"level":99`))
 	case "crash":
 		check(unix.Kill(pid, unix.SIGKILL))
 		os.Exit(1)
