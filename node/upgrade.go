@@ -109,6 +109,11 @@ func (n *Node) startSuccessor(ctx context.Context) (*upgrade.Successor, error) {
 	})
 }
 
+// contactWait is how long either process waits for other gateways. A successor that waits must not seem to hang.
+func (n *Node) contactWait() time.Duration {
+	return cmp.Or(n.config.Upgrade.Timeout, upgrade.DefaultTimeout) / 3
+}
+
 func groupStaying(survey handover.Survey) (groups []client.SessionGroup) {
 	for _, reason := range slices.Sorted(maps.Keys(survey.Staying)) {
 		groups = append(groups, client.SessionGroup{Reason: reason.Text(), Sessions: survey.Staying[reason]})

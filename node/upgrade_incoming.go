@@ -18,8 +18,9 @@ import (
 
 // inheritedState goes to the successor with the data directory. It passes between releases: fields may only be added.
 type inheritedState struct {
-	Peer   peer.Standing  `json:"peer"`
-	Record client.Upgrade `json:"record"`
+	Peer     peer.Standing  `json:"peer"`
+	Record   client.Upgrade `json:"record"`
+	Contacts []peer.Contact `json:"contacts"`
 }
 
 // incoming is an upgrade in the new process.
@@ -72,6 +73,11 @@ func (in *incoming) loadData(ctx context.Context, data []byte, parts net.Conn) e
 	n.peer.Inherit(state.Peer) // so the tables are as new as the old ones, without Recall
 	if err := n.peer.Open(ctx); err != nil {
 		return fmt.Errorf("open peer: %w", err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, n.contactWait())
+	defer cancel()
+	if err := n.peer.CheckContacts(ctx, state.Contacts); err != nil {
+		return fmt.Errorf("it would be cut off from the other gateways: %w", err)
 	}
 	n.commander.Open()
 	return nil

@@ -97,6 +97,9 @@ func (o *outgoing) handOver(ctx context.Context) error {
 }
 
 func (o *outgoing) releaseData(ctx context.Context, parts net.Conn) (state inheritedState, err error) {
+	asking, cancel := context.WithTimeout(ctx, o.n.contactWait())
+	defer cancel()
+	state.Contacts = o.n.peer.FindContacts(asking)
 	o.logPhase("release")
 	o.released = true
 	if err := o.n.suspendParts(ctx, parts); err != nil {

@@ -59,11 +59,7 @@ func TestUpgradeOfQuickStart(t *testing.T) {
 
 func TestInvitedGatewayWithoutLeader(t *testing.T) {
 	t.Parallel()
-	founder, g := newGateway(t), newGateway(t)
-	founder.first.Args = append(founder.first.Args, "--auto-tls", "--name", "founder")
-	g.writeFile("invite", founder.start(0).awaitCommand("gateway", "invite"))
-	g.first.Args = []string{"./turnout", "serve", "--name", "gw", "--config", "config", "--invite-file", "invite"}
-	g.start(3)
+	founder, g := startPair(t)
 	defer g.watchReadiness()()
 	founder.pid = founder.upgradeWell()
 	g.pid = g.upgradeWell() // with a used invite
