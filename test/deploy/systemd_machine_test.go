@@ -3,6 +3,7 @@
 package deploy
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"strings"
@@ -19,7 +20,7 @@ mount -t cgroup2 none cgroup
 group=cgroup$(sed -n 's/^0:://p' /proc/self/cgroup)/turnout-test-$$
 mkdir $group
 sh -c 'echo $$ >$0/cgroup.procs && exec "$@"' $group \
-	unshare --mount --net --pid --ipc --uts --cgroup --fork --kill-child sh -c "$2" &
+	setpriv --pdeathsig KILL unshare --mount --net --pid --ipc --uts --cgroup --fork --kill-child sh -c "$2" &
 trap 'kill -KILL $!' TERM
 wait || :
 while grep -q 'populated 1' $group/cgroup.events; do sleep 0.1; done
@@ -53,7 +54,9 @@ exec env -i container=test /lib/systemd/systemd --unit=test.target`
 func bootMachine(t *testing.T) *machine {
 	t.Helper()
 	m := &machine{t: t, ctx: bounded(t), booted: true}
-	_, log := start(t, m.ctx, program(t, "unshare"), "--mount", "sh", "-c", cgroupScript, "sh", t.TempDir(), bootScript)
+	// The test's deadline must not kill the script before it has cleaned up.
+	_, log := start(t, context.WithoutCancel(m.ctx), program(t, "unshare"),
+		"--mount", "sh", "-c", cgroupScript, "sh", t.TempDir(), bootScript)
 	eventually(t, m.ctx, "systemd", func() (bool, string) {
 		_, pid, _ := strings.Cut(log.String(), "booting ")
 		_, _ = fmt.Sscan(pid, &m.pid) // it stays 0 until the line is there
