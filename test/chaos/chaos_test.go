@@ -27,6 +27,7 @@ var (
 	seeds    = flag.Int("seeds", 1, "how many runs, with seeds one after the other")
 	duration = flag.Duration("duration", time.Minute, "how long faults begin in each run")
 	faults   = flag.String("faults", "", "kinds of faults to play, separated by commas; none: all")
+	overtime = flag.Duration("overtime", 0, "how long after -duration a delayed fault may still begin")
 	gateway  = flag.String("image", "", "image of the gateways; none: make image")
 	around   = flag.String("image-test", "", "image of everything else; none: make image-test")
 	overlay  = flag.String("overlay", "", "of go build, for gateways that are broken on purpose; with it no -image")
@@ -195,7 +196,7 @@ func play(
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
-	n := &nemesis.Nemesis{Stand: s, Record: r, Log: t.Logf, Duration: o.Duration}
+	n := &nemesis.Nemesis{Stand: s, Record: r, Log: t.Logf, Duration: o.Duration + *overtime}
 	n.Introduce(s.Gateways, s.Clusters)
 	if registry {
 		r.Add(history.Event{Kind: history.Registry})
