@@ -73,6 +73,7 @@ func (s *Stand) KillSuccessorEarly(ctx context.Context, g *Gateway, phase string
 		if !late {
 			return errors.Join(frozen, u.signal(syscall.SIGKILL), expectHarmless(g, u.await, client.UpgradeFailed))
 		}
+		s.options.Log("the successor of %s was past the phase %s already", g.Name, phase)
 		if err := errors.Join(frozen, u.signal(syscall.SIGCONT), expectHarmless(g, u.await, client.UpgradeDone)); err != nil {
 			return err
 		}
