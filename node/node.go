@@ -219,7 +219,7 @@ func New(c Config, o Options) (*Node, error) {
 	n.connectTransit(keeper)
 	n.commands = command.New(command.Options{
 		Tables: n.tables, Channels: n.commander, Keeper: keeper, Network: n.peer, Locate: n.fleet.LocateMany,
-		Explain: n.gateway.Explain, Fence: n.fence,
+		Explain: n.gateway.Explain, Fence: n.fence, Upgrading: n.isAnyGatewayUpgrading,
 	})
 	n.api, err = api.New(api.Options{
 		Applications: &n.applications,

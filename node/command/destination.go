@@ -1,7 +1,9 @@
 package command
 
 import (
+	"context"
 	"slices"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -10,10 +12,27 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/route"
 )
 
+const (
+	// upgradeWait is how long a command waits for a gateway that loads its tables. It is shorter than pendingLimit.
+	upgradeWait = 8 * time.Second
+	searchPause = 100 * time.Millisecond
+)
+
+// findDevice repeats an incomplete search during an upgrade. The silent gateway still has its devices, and one that is
+// away from home would miss a command that goes to its recorded node.
+func (s *Service) findDevice(ctx context.Context, key fsm.DeviceKey) fleet.Whereabouts {
+	for began := time.Now(); ; time.Sleep(searchPause) {
+		found := <-s.searches.submit(key, 1)
+		if found.Complete || len(found.At) > 0 || !s.o.Upgrading() || ctx.Err() != nil || time.Since(began) > upgradeWait {
+			return found
+		}
+	}
+}
+
 // findDestination decides where a command goes: to the device's connection, or else to its home. It reads the tables
 // anew, because the command may have waited since the API checked it.
-func (s *Service) findDestination(to api.Target) upstream.Target {
-	found := <-s.searches.submit(to.Key, 1)
+func (s *Service) findDestination(ctx context.Context, to api.Target) upstream.Target {
+	found := s.findDevice(ctx, to.Key)
 	topo := s.o.Tables.Topology()
 	record, _ := s.o.Tables.Device(to.Key)
 	t := upstream.Target{Key: to.Key}

@@ -37,6 +37,8 @@ type Options struct {
 	Network  Network
 	Locate   func(context.Context, []fsm.DeviceKey) []fleet.Whereabouts
 	Explain  func(route.ExplainRequest) route.Explanation
+	// Upgrading reports whether any gateway is handing over to a new process.
+	Upgrading func() bool
 }
 
 // Service implements api.Commander and api.CommandPlanner. Any goroutine may use it.
@@ -112,7 +114,7 @@ func (s *Service) Send(ctx context.Context, to api.Target, cmd api.Command) clie
 // PlanCommand implements api.CommandPlanner.
 func (s *Service) PlanCommand(to api.Target, cmd api.Command) client.CommandResult {
 	return s.runIfOpen(cmd.ID, func() client.CommandResult {
-		target := s.findDestination(to)
+		target := s.findDestination(context.Background(), to)
 		if at, carried := s.o.Tables.SessionPlace(to.Key, false); carried {
 			followSession(s.o.Tables.Topology(), &target, at)
 		}
@@ -131,7 +133,7 @@ func (s *Service) PlanCommand(to api.Target, cmd api.Command) client.CommandResu
 func (s *Service) publishCommand(
 	ctx context.Context, to api.Target, cmd api.Command,
 ) (client.CommandResult, *upstream.PendingReply) {
-	target := s.findDestination(to)
+	target := s.findDestination(ctx, to)
 	at, done, err := s.o.Fence.BeginPublish(ctx, to.Key, false)
 	if err != nil {
 		return rejectCommand(err.Error()), nil

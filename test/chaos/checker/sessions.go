@@ -78,6 +78,9 @@ func (t *truth) checkCommands() *Verdict {
 // searchTime is how long a gateway looks for the device of a command.
 const searchTime = 500 * time.Millisecond
 
+// upgradeWait replaces searchTime during an upgrade. After it, a command goes to the recorded node.
+const upgradeWait = 8 * time.Second
+
 // judgeCommand returns what contradicts an outcome, or "".
 func (t *truth) judgeCommand(e history.Event, published []history.Event) string {
 	s := t.findCertain(e.Device, lookBack(e, t.limits.Fresh))
@@ -93,9 +96,7 @@ func (t *truth) judgeCommand(e history.Event, published []history.Event) string 
 		}
 	case len(published) == 0 || published[0].Node != e.Node || published[0].Device != e.Device:
 		return "that node did not get it"
-	case e.Text != "offline" && t.hasFault(lookBack(e, 0), func(f *span) bool {
-		return handsOver(f) && (s == nil || f.has(s.gateway, history.HandOver))
-	}): // a gateway that loads its tables cannot be searched, so the command goes to the device's recorded node
+	case e.Text != "offline" && published[0].At > plus(e.Call, upgradeWait) && t.hasFault(lookBack(e, 0), handsOver):
 	case s != nil && (e.Text == "offline" || e.Node != s.node && !t.isCutOff(lately, e.Gateway, s.gateway)):
 		return "the device was at " + s.node + " through " + s.gateway
 	case published[0].At > plus(e.Call, searchTime): // a search that timed out must not claim "offline"
