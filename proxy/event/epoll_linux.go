@@ -106,7 +106,7 @@ func (e *epoll) dispatch(l *Loop) {
 	}
 	for _, ev := range e.events[:e.n] {
 		if ev.Pad == 0 && ev.Fd > 0 && int(ev.Fd) <= len(e.listeners) && e.listeners[ev.Fd-1] != nil {
-			e.listeners[ev.Fd-1].accept(1 + e.n/4)
+			e.listeners[ev.Fd-1].accept(1 + e.n/2)
 		}
 	}
 	e.n = 0

@@ -8,7 +8,7 @@ import (
 // At partial load a loop waits thousands of times a second. The Go runtime's monitor takes the processor from a waiting
 // loop if no other processor is idle, or if the loop has not called the scheduler for 10 ms. That wakes another thread,
 // and the monitor then polls every 20 µs. So a gateway keeps a spare processor, and loops yield before the 10 ms end.
-const yieldEvery = 7 * time.Millisecond
+const yieldEvery = 8 * time.Millisecond
 
 // yield lets other goroutines run when that is due. It reports whether it has found events, which saves the wait.
 func (p *poller) yield(l *Loop, idle bool) bool {
