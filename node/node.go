@@ -46,7 +46,7 @@ type Options struct {
 	Release    string                // version of the binary
 	Listen     listen.Func           // supplies all listening sockets except those of gossip; nil: bind new ones
 	Brokers    []string              // "host:port" of the nodes of the cluster "default"; may be empty
-	Loops      int                   // event loops for devices; 0: GOMAXPROCS
+	Alone      bool                  // the process has no other gateway, so this one may change GOMAXPROCS
 	Process    *upgrade.Process      // replaces Listen; nil: the gateway cannot be upgraded
 }
 
@@ -191,12 +191,12 @@ func New(c Config, o Options) (*Node, error) {
 			n.fleet.NoteConnections(batch, lost)
 			n.webhook.NoteConnections(batch, lost)
 		},
-		Registry:   n.registry,
-		Ledger:     n.ledger,
-		Loops:      o.Loops,
-		Elsewhere:  n.webhook.Elsewhere(),
-		Listen:     o.Listen,
-		Everywhere: func(ctx context.Context) { _, _ = n.peer.WaitAll(ctx, n.tables.Index()) }, // a gateway that lags is not waited for again
+		Registry:       n.registry,
+		Ledger:         n.ledger,
+		SpareProcessor: o.Alone,
+		Elsewhere:      n.webhook.Elsewhere(),
+		Listen:         o.Listen,
+		Everywhere:     func(ctx context.Context) { _, _ = n.peer.WaitAll(ctx, n.tables.Index()) }, // a gateway that lags is not waited for again
 	})
 	if err != nil {
 		return nil, err

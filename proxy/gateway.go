@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -53,7 +52,8 @@ type Options struct {
 	Registerer prometheus.Registerer // nil: metrics are not registered
 	Now        func() time.Time      // clock for cool-downs, retries and names; nil: time.Now
 	Listen     listen.Func           // nil: bind new sockets
-	Loops      int                   // event loops; 0: GOMAXPROCS
+	// SpareProcessor lets the gateway change GOMAXPROCS; see event.Options.
+	SpareProcessor bool
 }
 
 // Gateway is the data plane of one process.
@@ -93,6 +93,7 @@ type Gateway struct {
 	lingerTime  time.Duration // constant lingerTime, but for tests
 	rules       *relay.Rules  // for sessions; nil: relay.DefaultRules
 	portable    bool          // event loops without epoll, as on macOS; only tests set it
+	spare       bool          // Options.SpareProcessor
 
 	descriptors  int          // largest number of open sockets for devices and nodes
 	pendingCount atomic.Int64 // connections that are not sessions yet
@@ -145,8 +146,8 @@ func New(cfg Config, o Options) (*Gateway, error) {
 	g := &Gateway{
 		cfg: cfg, listen: o.Listen, log: o.Logger, tables: o.Tables, mayPlace: o.MayPlace, caughtUp: o.CaughtUp, metrics: m, health: health.NewTracker(o.Now),
 		bindings: newBindingWriter(o.Proposer, o.Logger, m.bindings), ruleBinds: newRuleBindingWriter(o.Proposer, o.Logger, m.bindings),
-		lingerTime: lingerTime, retries: budget.NewRetries(o.Now), traffic: &trafficCounters{loops: cmp.Or(o.Loops, runtime.GOMAXPROCS(0))},
-		descriptors: descriptors(), begun: make(chan []Begun, begunQueued), elsewhere: o.Elsewhere,
+		lingerTime: lingerTime, retries: budget.NewRetries(o.Now), traffic: &trafficCounters{loops: runtime.GOMAXPROCS(0)},
+		descriptors: descriptors(), begun: make(chan []Begun, begunQueued), elsewhere: o.Elsewhere, spare: o.SpareProcessor,
 		notes: noteQueue{batches: make(chan []connlog.Entry, notesQueued), tell: o.Notes},
 	}
 	if cfg.ConnectionLogBytes > 0 {
@@ -196,7 +197,7 @@ func (g *Gateway) Open(ctx context.Context) error {
 	}
 	events, err := event.New(event.Options{
 		Loops: g.traffic.loops, Portable: g.portable, Handshakes: g.cfg.TLSHandshakes, UserTimeout: g.cfg.UserTimeout, Logger: g.log,
-		NoRing: !g.cfg.IOUring,
+		NoRing: !g.cfg.IOUring, SpareProcessor: g.spare,
 	})
 	if err != nil {
 		return fmt.Errorf("start event loops: %w", err)

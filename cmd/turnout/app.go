@@ -25,7 +25,7 @@ type app struct {
 	columns        int                               // of the terminal; 0: found from stdout
 	signals        func() (<-chan os.Signal, func()) // begins to deliver signals; the function ends it
 	pause          time.Duration                     // between two questions about progress; 0: followPause
-	loops          int                               // event loops of a gateway; 0: GOMAXPROCS
+	alone          bool                              // see node.Options; tests run several commands in one process
 
 	process *upgrade.Process // set by serve
 	conn    connection

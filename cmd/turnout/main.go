@@ -16,7 +16,6 @@ import (
 	"context"
 	"os"
 	"os/signal"
-	"runtime"
 	"syscall"
 )
 
@@ -30,9 +29,8 @@ func main() {
 		environ: os.Environ(),
 		release: releaseOf(release),
 		signals: notify,
-		loops:   runtime.GOMAXPROCS(0),
+		alone:   true,
 	}
-	runtime.GOMAXPROCS(a.loops + 1) // a spare processor makes waiting cheap for the loops; see proxy/event/yield.go
 	os.Exit(a.main(context.Background(), os.Args[1:]))
 }
 

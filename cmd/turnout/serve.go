@@ -164,7 +164,7 @@ func (a *app) runGateway(
 		return nil, a.refuseTakeOver(err)
 	}
 	n, err := node.New(cfg, node.Options{
-		Logger: log, Registerer: registry, Gatherer: registry, Release: a.release, Brokers: brokers, Loops: a.loops,
+		Logger: log, Registerer: registry, Gatherer: registry, Release: a.release, Brokers: brokers, Alone: a.alone,
 		Process: a.process,
 	})
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"net"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -39,8 +40,10 @@ const BufferBytes = 16 << 10
 
 // Options of a group. The zero value of a field means its default.
 type Options struct {
-	// Loops is the number of event loops. Default: GOMAXPROCS. With fewer than that, waiting is cheaper; see yield.go.
+	// Loops is the number of event loops. Default: GOMAXPROCS.
 	Loops int
+	// SpareProcessor lets the group change GOMAXPROCS to make waiting cheaper. Set it for one group of a process at most.
+	SpareProcessor bool
 	// Portable takes goroutines in place of epoll. It has no effect where there is no epoll.
 	Portable bool
 	// NoRing turns io_uring off. Otherwise the loops use it where the host allows that.
@@ -114,10 +117,12 @@ type Group struct {
 	opts    Options
 	loops   []*Loop
 	engine  Engine
-	crowded bool           // the loops can occupy all of the runtime's processors
 	servers slots          // of handshakes with those who were accepted
 	clients slots          // and with those who were dialled: neither can keep the other from connecting
 	joining sync.WaitGroup // loops, handshakes, goroutines of portable connections and listeners
+
+	hasSpare         atomic.Bool // see adjustProcessors
+	recentHandshakes atomic.Int64
 
 	mu        sync.Mutex // guards the two below; nothing of ours is locked under it
 	listeners map[*Listener]struct{}
@@ -127,7 +132,7 @@ type Group struct {
 // New starts the loops.
 func New(o Options) (*Group, error) {
 	o = o.withDefaults()
-	g := &Group{opts: o, listeners: map[*Listener]struct{}{}, crowded: o.Loops >= runtime.GOMAXPROCS(0)}
+	g := &Group{opts: o, listeners: map[*Listener]struct{}{}}
 	g.servers.init(o.Handshakes, quietTime)
 	g.clients.init(o.Handshakes, 0) // who dialled knows when to give up
 	for i := range o.Loops {
@@ -141,6 +146,9 @@ func New(o Options) (*Group, error) {
 		g.loops = append(g.loops, l)
 	}
 	g.chooseEngine()
+	if o.SpareProcessor && g.engine.Name != EnginePortable {
+		g.joining.Go(g.adjustProcessors)
+	}
 	for _, l := range g.loops {
 		g.joining.Go(l.run)
 	}

@@ -95,6 +95,7 @@ func (h *handshake) begin(c *Conn) {
 	}
 	c.wantOut() // the goroutine may have to wait for room
 	h.asked = true
+	c.loop.group.recentHandshakes.Add(1)
 	h.slots.take(h)
 }
 

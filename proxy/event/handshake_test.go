@@ -303,7 +303,7 @@ func TestSilentHandshakesGiveWay(t *testing.T) {
 		begun := func() int {
 			g.servers.mu.Lock()
 			defer g.servers.mu.Unlock()
-			return g.servers.inFlight() + g.servers.wait.Len() + len(outcomes)
+			return g.servers.size - g.servers.free + g.servers.wait.Len() + len(outcomes)
 		}
 		for i := range 6 {
 			_, _ = dial(t, addr).Write(begunHello)

@@ -17,6 +17,8 @@ type Loop struct {
 	conns table
 	load  atomic.Int64 // connections, for the balance of accepting
 
+	recentRounds atomic.Int64 // see Group.adjustProcessors
+
 	// Of the loop's goroutine alone.
 	now    time.Time
 	round  uint32
@@ -109,6 +111,7 @@ func (l *Loop) run() {
 		l.poll.wait(l, l.sleep())
 		l.now = time.Now()
 		l.round++
+		l.recentRounds.Add(1)
 		l.poll.dispatch(l)
 		l.serveReady()
 		if l.waiting.Load() && l.runPosted() {

@@ -3,7 +3,6 @@ package event
 import (
 	"container/list"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -18,31 +17,35 @@ type slots struct {
 
 	mu      sync.Mutex // taken before handshake.mu
 	size    int
-	taken   atomic.Int64 // loops read it without the lock
-	wait    list.List    // of *handshake, for a slot
-	quiet   list.List    // of *handshake that wait for their peers with a slot, the longest first
-	leaving int          // ousted and not yet gone
-	look    *time.Timer  // for the next one to oust; nil: never needed so far
+	free    int
+	wait    list.List   // of *handshake, for a slot
+	quiet   list.List   // of *handshake that wait for their peers with a slot, the longest first
+	leaving int         // ousted and not yet gone
+	look    *time.Timer // for the next one to oust; nil: never needed so far
 }
 
 func (s *slots) init(size int, ousting time.Duration) {
 	s.work, s.closed = make(chan *handshake), make(chan struct{})
-	s.size, s.ousting = size, ousting
+	s.size, s.free, s.ousting = size, size, ousting
 }
 
-func (s *slots) inFlight() int { return int(s.taken.Load()) }
+func (s *slots) inFlight() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.size - s.free
+}
 
 // take starts the handshake, or puts it behind those that wait.
 func (s *slots) take(h *handshake) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.inFlight() == s.size {
+	if s.free == 0 {
 		h.entry = s.wait.PushBack(h)
 		s.oust()
 		return
 	}
 	if h.start() {
-		s.taken.Add(1)
+		s.free--
 	}
 }
 
@@ -60,7 +63,7 @@ func (s *slots) give(of *handshake) {
 			return
 		}
 	}
-	s.taken.Add(-1)
+	s.free++
 }
 
 // drop takes a handshake out of the queue.

@@ -12,8 +12,8 @@ const yieldEvery = 8 * time.Millisecond
 
 // yield lets other goroutines run when that is due. It reports whether it has found events, which saves the wait.
 func (p *poller) yield(l *Loop, idle bool) bool {
-	// One spare processor is too little for a storm of handshakes. They would wait for the monitor.
-	needed := idle && p.ep.busy() && (l.group.crowded || l.group.HandshakesInFlight() > 0)
+	// Without a spare processor, a goroutine that is ready, such as a handshake, would wait for the monitor.
+	needed := idle && p.ep.busy() && !l.group.hasSpare.Load()
 	if needed && p.findEvents() {
 		return true
 	}

@@ -1,0 +1,49 @@
+package event
+
+import (
+	"runtime"
+	"time"
+)
+
+const (
+	// loadWindow is how often the number of processors may change. Each change stops the world for a moment.
+	loadWindow = 500 * time.Millisecond
+	// minRounds is how many rounds in a window are worth a spare processor.
+	minRounds = 100
+	// roundsPerHandshake weighs the two loads. With a spare processor, the goroutine of a handshake wakes another
+	// thread at each step, which costs about as much as this many rounds save.
+	roundsPerHandshake = 20
+)
+
+func needsSpareProcessor(rounds, handshakes int64) bool {
+	return rounds >= minRounds+roundsPerHandshake*handshakes
+}
+
+// adjustProcessors keeps one Go processor more than loops while these mostly relay; yield.go says why.
+func (g *Group) adjustProcessors() {
+	ticker := time.NewTicker(loadWindow)
+	defer ticker.Stop()
+	defer g.setSpareProcessor(false)
+	for {
+		select {
+		case <-g.servers.closed:
+			return
+		case <-ticker.C:
+		}
+		var rounds int64
+		for _, l := range g.loops {
+			rounds += l.recentRounds.Swap(0)
+		}
+		g.setSpareProcessor(needsSpareProcessor(rounds, g.recentHandshakes.Swap(0)))
+	}
+}
+
+func (g *Group) setSpareProcessor(spare bool) {
+	switch {
+	case g.hasSpare.Swap(spare) == spare:
+	case spare:
+		runtime.GOMAXPROCS(len(g.loops) + 1)
+	default:
+		runtime.GOMAXPROCS(len(g.loops))
+	}
+}
