@@ -87,6 +87,19 @@ func (e *epoll) wait(d time.Duration) {
 // busy tells whether the last round had events.
 func (e *epoll) busy() bool { return e.last > 0 }
 
+// busyRound is the number of events from which a loop offers its CPU. With fewer, a neighbour that keeps the CPU for
+// its whole time slice would add to the latency at partial load.
+const busyRound = 16
+
+// offerCPU lets the threads that a busy round has woken run first, such as a broker or load balancer on this host.
+// Otherwise the loop goes to sleep, and their first answer interrupts them for a batch of one. With a CPU to itself, or
+// with a backlog, the loop goes on at once.
+func (e *epoll) offerCPU() {
+	if e.last >= busyRound && e.last < len(e.events) {
+		_, _, _ = unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0)
+	}
+}
+
 // dispatch serves the events of a round.
 func (e *epoll) dispatch(l *Loop) {
 	e.last = e.n

@@ -21,6 +21,7 @@ func (*epoll) add(*Conn) error                 { panic("no epoll") }
 func (*epoll) modify(*Conn)                    { panic("no epoll") }
 func (*epoll) wait(time.Duration)              { panic("no epoll") }
 func (*epoll) dispatch(*Loop)                  { panic("no epoll") }
+func (*epoll) offerCPU()                       { panic("no epoll") }
 func (*epoll) wake()                           { panic("no epoll") }
 func (*epoll) close()                          { panic("no epoll") }
 func sysRecv(int32, []byte) (int, error)       { panic("no descriptor") }

@@ -10,10 +10,14 @@ import (
 // and the monitor then polls every 20 µs. So a gateway keeps a spare processor, and loops yield before the 10 ms end.
 const yieldEvery = 8 * time.Millisecond
 
-// yield lets other goroutines run when that is due. It reports whether it has found events, which saves the wait.
+// yield lets other goroutines and threads run when that is due. It reports whether it has found events, which saves the wait.
 func (p *poller) yield(l *Loop, idle bool) bool {
+	spare := l.group.hasSpare.Load()
+	if idle && spare {
+		p.ep.offerCPU()
+	}
 	// Without a spare processor, a goroutine that is ready, such as a handshake, would wait for the monitor.
-	needed := idle && p.ep.busy() && !l.group.hasSpare.Load()
+	needed := idle && p.ep.busy() && !spare
 	if needed && p.findEvents() {
 		return true
 	}

@@ -10,8 +10,7 @@ import (
 // plan is how much is measured.
 type plan struct {
 	name   string
-	rounds int           // of memory
-	turns  int           // rounds of throughput
+	rounds int
 	window time.Duration // of one throughput figure
 	warmup time.Duration
 	settle time.Duration // sessions are idle this long before memory is read
@@ -23,8 +22,8 @@ type plan struct {
 }
 
 var (
-	fullPlan  = plan{name: "full", rounds: 3, turns: 6, window: 4 * time.Second, warmup: time.Second, settle: 30 * time.Second, few: 1000, middle: 3000, many: 9000, lone: 10 * time.Second, ports: time.Minute}
-	quickPlan = plan{name: "quick", rounds: 1, turns: 1, window: 3 * time.Second, warmup: time.Second, settle: 3 * time.Second, few: 1000, middle: 3000, many: 9000, lone: 3 * time.Second, ports: 15 * time.Second}
+	fullPlan  = plan{name: "full", rounds: 3, window: 4 * time.Second, warmup: time.Second, settle: 30 * time.Second, few: 1000, middle: 3000, many: 9000, lone: 10 * time.Second, ports: time.Minute}
+	quickPlan = plan{name: "quick", rounds: 1, window: 3 * time.Second, warmup: time.Second, settle: 3 * time.Second, few: 1000, middle: 3000, many: 9000, lone: 3 * time.Second, ports: 15 * time.Second}
 )
 
 const (

@@ -32,7 +32,7 @@ func listWorkloads() []workload {
 // Each round has fresh processes, and another proxy comes first.
 func measureThroughput(ctx context.Context, w *world, r *report) error {
 	order := []starter{haproxyStarter, turnoutStarter, epollStarter}
-	for round := range w.plan.turns {
+	for round := range w.plan.rounds {
 		if err := measureRound(ctx, w, r, round, order); err != nil {
 			return err
 		}
