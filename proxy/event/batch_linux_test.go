@@ -1,6 +1,7 @@
 package event
 
 import (
+	"crypto/tls"
 	"errors"
 	"io"
 	"os"
@@ -8,6 +9,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -51,6 +53,24 @@ func TestQueuedWriteComesFirst(t *testing.T) {
 			t.Errorf("%s: got %.10q (%d bytes), %v", name, got, len(got), err)
 		}
 	}
+}
+
+func TestHelloThatWasReadAheadIsFreed(t *testing.T) {
+	config := serverConfig(t)
+	onEach(t, func(t *testing.T, g *Group) {
+		freed := make(chan bool, 1)
+		_, address := listenLocal(t, g, ListenOptions{DeferAccept: true}, func(c *Conn) {
+			c.StartTLS(config, true, time.Now().Add(patience), func(_ *tls.ConnectionState, err error) {
+				freed <- err == nil && c.x.unread == nil
+			})
+		})
+		if err := tls.Client(dial(t, address), &tls.Config{InsecureSkipVerify: true}).Handshake(); err != nil {
+			t.Fatal(err)
+		}
+		if !wait(t, freed, "the handshake") {
+			t.Error("the connection keeps the buffer of its ClientHello")
+		}
+	})
 }
 
 func TestCallsOfCollidingSlots(t *testing.T) {

@@ -305,7 +305,9 @@ func (h *handshake) read(p []byte) (int, error) {
 	if len(h.unread) > 0 {
 		h.mu.Lock()
 		n := copy(p, h.unread)
-		h.unread, h.began = h.unread[n:], true
+		if h.unread, h.began = h.unread[n:], true; len(h.unread) == 0 {
+			h.unread = nil // an empty slice would keep the ClientHello for the life of the connection
+		}
 		h.mu.Unlock()
 		return n, nil
 	}
