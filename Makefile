@@ -88,8 +88,8 @@ race: ## the same tests with the race detector (needs a C compiler)
 # It builds packages for this machine alone.
 test-integration: TARGETS = linux/$(shell $(GO) env GOARCH)
 test-integration: build release $(HELM) ## real processes: three gateways behind HAProxy before mosquitto, and other people's clients (.ci/run names the packages)
-	$(GO) test -tags integration -count=1 -timeout 20m ./test/integration/... ./test/harness/... ./test/chaos/stand ./proxy/listenertls ./proxy/tlsrecord
-	$(GO) test $(APART) -tags integration -count=1 -timeout 20m ./node/upgrade
+	$(GO) test -tags integration -count=1 -timeout 20m ./test/integration/... ./test/harness/... ./test/chaos/stand ./proxy/listenertls
+	$(GO) test $(APART) -tags integration -count=1 -timeout 20m ./node/upgrade ./proxy/tlsrecord
 	$(call in-modules,test/deploy test/console,$(GO) test -tags integration -count=1 -timeout 20m ./...)
 
 lint: ## gofmt, go vet for Linux and macOS, staticcheck; ESLint, tsc and ShellCheck

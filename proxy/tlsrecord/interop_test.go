@@ -19,7 +19,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/turnout-mqtt/turnout/test/harness"
 	"github.com/turnout-mqtt/turnout/test/harness/await"
 )
 
@@ -90,10 +89,13 @@ func startProgram(t *testing.T, p program) *conversation {
 	must(0, os.WriteFile(filepath.Join(dir, "pair.pem"), append(
 		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: pair.Certificate[0]}),
 		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(pair.PrivateKey))})...), 0o600))
-	port, deadline := fmt.Sprint(must(harness.FreePorts(1))[0]), time.Now().Add(time.Minute)
+	// Not harness.FreePorts: a dependency of that package panics in the FIPS-only mode that another test runs in.
+	ln := must(net.Listen("tcp", "127.0.0.1:0")).(*net.TCPListener)
+	port, deadline := fmt.Sprint(ln.Addr().(*net.TCPAddr).Port), time.Now().Add(time.Minute)
 	connect := func() (net.Conn, error) { return net.Dial("tcp", "127.0.0.1:"+port) }
-	if !p.server {
-		ln := must(net.Listen("tcp", "127.0.0.1:"+port)).(*net.TCPListener)
+	if p.server {
+		_ = ln.Close() // the program takes the port
+	} else {
 		defer ln.Close()
 		_ = ln.SetDeadline(deadline)
 		connect = ln.Accept
