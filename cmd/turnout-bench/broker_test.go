@@ -297,16 +297,20 @@ func TestBrokerProgram(t *testing.T) {
 	}
 }
 
+func TestCPUTimeAgreesWithRusage(t *testing.T) {
+	const rounding = 2 * time.Microsecond // getrusage cuts off user and system time
+	before := ownCPU()
+	got, err := readCPUTime(os.Getpid())
+	if after := ownCPU(); err != nil || got < before || got > after+rounding {
+		t.Errorf("%v, %v; want %v to %v", got, err, before, after)
+	}
+	const abovePIDLimit = 1<<22 + 1
+	if _, err := readCPUTime(abovePIDLimit); err == nil {
+		t.Error("a process that cannot exist has CPU time")
+	}
+}
+
 func TestProcParsing(t *testing.T) {
-	got, err := parseStat("42 (a) b (c) S 1 42 42 0 -1 4194560 100 0 0 0 250 150 0 0 20 0 5 0 100 1 2")
-	if err != nil || got != 4 {
-		t.Errorf("%v s, %v", got, err)
-	}
-	for _, bad := range []string{"", "42 (x) S 1", "42 (x) S 1 42 42 0 -1 4194560 100 0 0 0 x 150 0"} {
-		if _, err := parseStat(bad); err == nil {
-			t.Errorf("%q passes", bad)
-		}
-	}
 	if rss, err := parseStatus("Name:\tx\nRssAnon:\t    3660 kB\nRssFile:\t 1 kB\n"); err != nil || rss != 3660<<10 {
 		t.Errorf("%d bytes, %v", rss, err)
 	}

@@ -12,9 +12,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ticksPerSecond is the unit of times in /proc/PID/stat; Linux has it fixed for user space (proc_pid_stat(5)).
-const ticksPerSecond = 100
-
 // usage is what the kernel says of a process.
 type usage struct {
 	cpu float64 // seconds, user and system
@@ -23,37 +20,26 @@ type usage struct {
 
 // usageOf reads the usage of process pid.
 func usageOf(pid int) (usage, error) {
-	dir := "/proc/" + strconv.Itoa(pid)
-	stat, err := os.ReadFile(dir + "/stat")
+	status, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
 	if err != nil {
 		return usage{}, fmt.Errorf("read process: %w", err)
 	}
-	u := usage{}
-	if u.cpu, err = parseStat(string(stat)); err != nil {
+	cpu, err := readCPUTime(pid)
+	if err != nil {
 		return usage{}, err
 	}
-	status, err := os.ReadFile(dir + "/status")
-	if err != nil {
-		return usage{}, fmt.Errorf("read process: %w", err)
-	}
-	u.rss, err = parseStatus(string(status))
-	return u, err
+	rss, err := parseStatus(string(status))
+	return usage{cpu.Seconds(), rss}, err
 }
 
-// parseStat finds utime and stime, fields 14 and 15 of proc_pid_stat(5). The name in field 2 may hold anything, also parentheses.
-func parseStat(stat string) (seconds float64, err error) {
-	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:])
-	if len(fields) < 13 {
-		return 0, fmt.Errorf("read process: stat has %d fields", len(fields))
+// readCPUTime reads the CPU clock of a process. /proc/PID/stat counts in steps of 10 ms, too coarse for a light load.
+func readCPUTime(pid int) (time.Duration, error) {
+	id := ^int32(pid)<<3 | 2 // what clock_getcpuclockid(3) returns
+	var t unix.Timespec
+	if err := unix.ClockGettime(id, &t); err != nil {
+		return 0, fmt.Errorf("read CPU time of process %d: %w", pid, err)
 	}
-	for _, f := range fields[11:13] {
-		ticks, err := strconv.ParseUint(f, 10, 64)
-		if err != nil {
-			return 0, fmt.Errorf("read process: %w", err)
-		}
-		seconds += float64(ticks) / ticksPerSecond
-	}
-	return seconds, nil
+	return time.Duration(t.Nano()), nil
 }
 
 // parseStatus finds RssAnon in proc_pid_status(5) and returns bytes. A process that is about to exit has none.

@@ -30,12 +30,16 @@ var (
 	rowMovableTLS   = &row{"memory of an idle TLS session with hand-over", "KB", 2, "≤ 0.1"}
 	rowConnectCPU   = &row{"CPU time per CONNECT → CONNACK → close", "µs", 1, "≤ 0.75"}
 	rowConnect      = &row{"… per second", "/s", 0, "≥ 1.15"}
+	rowConnectP99   = &row{"… 99th percentile", "ms", 1, ""}
 	rowNoReuse      = &row{"… per second with tcp_tw_reuse=0", "/s", 0, ""}
 	rowPublishCPU   = &row{"CPU time per QoS 1 round trip, 500 sessions at full speed", "µs", 1, "≤ 0.5"}
 	rowPublish      = &row{"… per second", "/s", 0, "≥ 1.1"}
 	rowPublishP99   = &row{"… 99th percentile", "ms", 1, "≤ 1"}
 	rowPartialCPU   = &row{"CPU time per round trip at 10 000 a second", "µs", 1, "≤ 0.75"}
 	rowPartialP99   = &row{"… 99th percentile", "ms", 2, ""}
+	rowLightCPU     = &row{"CPU time per round trip at 1 000 a second", "µs", 1, "≤ 1"}
+	rowLightP99     = &row{"… 99th percentile", "ms", 2, ""}
+	rowIdleCPU      = &row{"CPU time per second with 500 idle sessions", "ms", 1, ""}
 	rowSingleCPU    = &row{"CPU time per round trip of a single session", "µs", 1, "≤ 1"}
 	rowLargeCPU     = &row{"CPU time per round trip with 64 KiB, 50 sessions", "µs", 1, "≤ 1"}
 	rowLarge        = &row{"… per second", "/s", 0, ""}
@@ -46,7 +50,8 @@ var (
 // versusRows are the rows in their order.
 var versusRows = []*row{
 	rowPlainMemory, rowTLSMemory, rowMovableTLS, rowPublishCPU, rowPublish, rowPublishP99, rowPartialCPU, rowPartialP99,
-	rowSingleCPU, rowLargeCPU, rowLarge, rowConnectCPU, rowConnect, rowNoReuse, rowHandshakeCPU, rowHandshake,
+	rowLightCPU, rowLightP99, rowIdleCPU, rowSingleCPU, rowLargeCPU, rowLarge,
+	rowConnectCPU, rowConnect, rowConnectP99, rowNoReuse, rowHandshakeCPU, rowHandshake,
 }
 
 // rowKey is a row of one proxy's.
@@ -197,9 +202,9 @@ func (r *report) machine() string {
 	if r.plan.name != fullPlan.name {
 		command += " COMPARE=" + r.plan.name
 	}
-	return fmt.Sprintf("`%s`, %s: %s, %d cores, %s; %s (%d threads); %s (%d event loops). An empty system call takes %s. Rounds: %d; median (least–most); memory after %s idle, as the slope of RssAnon from %s to %s sessions.",
+	return fmt.Sprintf("`%s`, %s: %s, %d cores, %s; %s (%d threads); %s (%d event loops). An empty system call takes %s. Rounds: %d, for memory %d; median (least–most); memory after %s idle, as the slope of RssAnon from %s to %s sessions.",
 		command, r.w.started.Format(time.DateOnly), processor(), runtime.NumCPU(), kernel, firstLine(r.w.haproxy, "-v"), r.w.threads,
-		firstLine(r.w.turnout, "version"), r.w.threads, timeSystemCall(), r.plan.rounds, r.plan.settle, thousands(float64(r.plan.few)), thousands(float64(r.plan.many)))
+		firstLine(r.w.turnout, "version"), r.w.threads, timeSystemCall(), r.plan.timedRounds, r.plan.rounds, r.plan.settle, thousands(float64(r.plan.few)), thousands(float64(r.plan.many)))
 }
 
 // timeSystemCall measures what a batch saves for each of its calls, at least.

@@ -19,9 +19,11 @@ func listWorkloads() []workload {
 		return append(more, arg("clients", sessions), arg("qos", 1))
 	}
 	return []workload{
-		{"connect", churn, false, rowConnectCPU, rowConnect, nil},
+		{"connect", churn, false, rowConnectCPU, rowConnect, rowConnectP99},
 		{"publish", publish(busySessions), false, rowPublishCPU, rowPublish, rowPublishP99},
 		{"publish", publish(busySessions, arg("rate", partialRate)), false, rowPartialCPU, nil, rowPartialP99},
+		{"publish", publish(busySessions, arg("rate", lightRate)), false, rowLightCPU, nil, rowLightP99},
+		{"idle", []string{arg("clients", busySessions), arg("keep-alive", 3600)}, false, rowIdleCPU, nil, nil},
 		{"publish", publish(1), false, rowSingleCPU, nil, nil},
 		{"publish", publish(largeSessions, arg("size", 64<<10)), false, rowLargeCPU, rowLarge, nil},
 		{"connect", churn, true, rowHandshakeCPU, rowHandshake, nil},
@@ -32,7 +34,7 @@ func listWorkloads() []workload {
 // Each round has fresh processes, and another proxy comes first.
 func measureThroughput(ctx context.Context, w *world, r *report) error {
 	order := []starter{haproxyStarter, turnoutStarter, epollStarter}
-	for round := range w.plan.rounds {
+	for round := range w.plan.timedRounds {
 		if err := measureRound(ctx, w, r, round, order); err != nil {
 			return err
 		}
@@ -74,8 +76,12 @@ func (l workload) measure(ctx context.Context, w *world, r *report, round int, p
 	if err != nil {
 		return err
 	}
-	w.progress("round %d, %s: %s: %.1f µs", round+1, p.name, l.cpu.name, got.cpu())
-	r.add(l.cpu, p.name, got.cpu())
+	cpu := got.cpu()
+	if l.cpu == rowIdleCPU {
+		cpu = 1000 * got.Watched[0].CPUSeconds / got.Seconds
+	}
+	w.progress("round %d, %s: %s: %.1f %s", round+1, p.name, l.cpu.name, cpu, l.cpu.unit)
+	r.add(l.cpu, p.name, cpu)
 	r.add(l.rate, p.name, got.Rate)
 	r.add(l.p99, p.name, got.p99()/1000)
 	if f := got.failures(); f != "" {
