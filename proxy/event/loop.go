@@ -37,6 +37,7 @@ type Loop struct {
 
 	accepted     *Conn // while its accept runs; acceptedFrom is its peer
 	acceptedFrom netip.AddrPort
+	lastNewConn  time.Time // when the loop last accepted or dialled
 
 	asleep  atomic.Bool // the poller may be waiting
 	waiting atomic.Bool // posted is not empty
@@ -175,7 +176,7 @@ func (l *Loop) runPosted() bool {
 // causes no event.
 func (l *Loop) register() {
 	for i, c := range l.fresh {
-		l.fresh[i] = nil
+		l.fresh[i], l.lastNewConn = nil, l.now
 		if c.flags&fClosed == 0 {
 			c.register()
 		}

@@ -8,7 +8,8 @@ type poller struct {
 	kick  chan struct{}
 	timer *time.Timer
 
-	yielded time.Time // when the loop last called the scheduler
+	yielded   time.Time // when the loop last called the scheduler
+	lastEvent time.Time
 }
 
 func newPoller(portable bool) (*poller, error) {
@@ -23,7 +24,14 @@ func newPoller(portable bool) (*poller, error) {
 
 // wait waits for events, for l.wake, or for d to pass; a negative d does not pass.
 func (p *poller) wait(l *Loop, d time.Duration) {
-	if p.ep != nil && p.yield(l, d != 0) {
+	switch {
+	case p.ep == nil:
+	case l.group.hasSpare.Load():
+		if d != 0 && l.mayOfferCPU() {
+			p.ep.offerCPU()
+		}
+		d = p.keepProcessor(l.now, d)
+	case p.shareProcessor(l.now, d):
 		return
 	}
 	if d != 0 {

@@ -19,7 +19,7 @@ func needsSpareProcessor(rounds, handshakes int64) bool {
 	return rounds >= minRounds+roundsPerHandshake*handshakes
 }
 
-// adjustProcessors keeps one Go processor more than loops while these mostly relay; yield.go says why.
+// adjustProcessors keeps more Go processors than loops while these mostly relay; yield.go says why.
 func (g *Group) adjustProcessors() {
 	ticker := time.NewTicker(loadWindow)
 	defer ticker.Stop()
@@ -42,7 +42,8 @@ func (g *Group) setSpareProcessor(spare bool) {
 	switch {
 	case g.hasSpare.Swap(spare) == spare:
 	case spare:
-		runtime.GOMAXPROCS(len(g.loops) + 1)
+		// The loops keep their processors, so the garbage collector and all other goroutines need the spare ones.
+		runtime.GOMAXPROCS(len(g.loops) + max(1, len(g.loops)/2))
 	default:
 		runtime.GOMAXPROCS(len(g.loops))
 	}

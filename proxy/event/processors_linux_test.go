@@ -7,7 +7,13 @@ import (
 )
 
 func TestSpareProcessorFollowsTheLoad(t *testing.T) {
-	before := runtime.GOMAXPROCS(0)
+	for loops, spares := range map[int]int{1: 1, 8: 4} {
+		checkSpareProcessors(t, loops, spares)
+	}
+}
+
+func checkSpareProcessors(t *testing.T, before, most int) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(before))
 	g, err := New(Options{SpareProcessor: true})
 	if err != nil {
 		t.Fatal(err)
@@ -22,7 +28,7 @@ func TestSpareProcessorFollowsTheLoad(t *testing.T) {
 		g.loops[0].Post(spin)
 	}
 	spin()
-	for _, spares := range []int{1, 0, 1} {
+	for _, spares := range []int{most, 0, most} {
 		storm.Store(spares == 0)
 		eventually(t, "the number of processors to change", func() bool { return runtime.GOMAXPROCS(0) == before+spares })
 	}
