@@ -23,7 +23,8 @@
 //	handshake.go  TLS handshakes: the goroutine, the way back to the loop; slots.go bounds them, tls.go is the layer after one
 //	tls_freeze.go TLS that can move to another process
 //	poller.go     waiting; epoll_linux.go and sys_linux.go with the kernel's help, portable.go with goroutines
-//	yield.go      sharing processors with other goroutines; processors.go adds a spare one
+//	yield.go      sharing processors with other goroutines; processors.go adds spare ones
+//	bulk.go       longer reads for large transfers
 //	batch.go      the reads and the writes of a round in one system call each; engine.go decides whether
 //
 // Only three things cross goroutines: [Loop.Post], a handshake's goroutine, which has the socket to itself until it gives it

@@ -29,7 +29,7 @@ type Loop struct {
 	youth  youth
 	spares spares
 	batch  batch
-	buffer [BufferBytes]byte
+	buffer [bulkBytes]byte
 	// records are TLS records that wait for others, and gathering is the connection that writes them; see records.go.
 	records   []byte
 	gathering *Conn
@@ -68,7 +68,7 @@ func (l *Loop) Now() time.Time { return l.now }
 
 // Buffer is a scratch buffer of BufferBytes that everything on the loop shares. Its contents are valid until the callback
 // that asked for it returns, or until its next use.
-func (l *Loop) Buffer() []byte { return l.buffer[:] }
+func (l *Loop) Buffer() []byte { return l.buffer[:BufferBytes:BufferBytes] }
 
 // Arm sets the timer, or moves it if it is armed. The resolution is 10 ms, and it never fires early. On the loop only.
 func (l *Loop) Arm(t *Timer, at time.Time) { l.timers.arm(t, at) }

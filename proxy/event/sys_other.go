@@ -31,6 +31,7 @@ func sysShutdown(int32)                        { panic("no descriptor") }
 func sysReset(int32)                           { panic("no descriptor") }
 func sysClose(int32)                           { panic("no descriptor") }
 func sysOutq(int32) int                        { panic("no descriptor") }
+func sysSendRoom(int32) int                    { panic("no descriptor") }
 func sysError(int32) error                     { panic("no descriptor") }
 func sysPeer(int32) netip.AddrPort             { panic("no descriptor") }
 

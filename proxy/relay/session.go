@@ -96,6 +96,7 @@ func (s *Session) Ready(c *event.Conn, ev event.Events) {
 // pump carries one direction for as long as there is something, the destination takes it, and it is this session's turn.
 func (s *Session) pump(direction int) {
 	from, to := s.ends[direction], s.ends[1-direction]
+	filled := false // the last read filled its buffer
 	for left := turnBytes; s.phase < breaking && !s.ended[direction]; {
 		if !s.muted[direction] && to.Blocked() {
 			s.stalled(direction)
@@ -105,11 +106,17 @@ func (s *Session) pump(direction int) {
 			from.Resume()
 			return
 		}
-		n, err := from.Read(from.Loop().Buffer())
+		buffer := from.Loop().Buffer()
+		if filled {
+			buffer = from.BulkBuffer(to)
+			buffer = buffer[:min(len(buffer), left+event.BufferBytes)]
+		}
+		n, err := from.Read(buffer)
 		switch {
 		case err == nil:
 			left -= n
-			chunk := from.Loop().Buffer()[:n]
+			filled = n == len(buffer)
+			chunk := buffer[:n]
 			if s.phase == relaying && from.AtEnd() && to.HalfCloses() && !s.muted[direction] {
 				s.carryLast(direction, chunk)
 				s.end(direction)
