@@ -11,7 +11,7 @@ import (
 )
 
 func main() {
-	quick := flag.Bool("quick", false, "about three minutes: one round, short windows; for a look, not for the record")
+	quick := flag.Bool("quick", false, "about six minutes: one round, short windows; for a look, not for the record")
 	bin := flag.String("bin", "bin", "directory of the binaries turnout and turnout-bench")
 	only := flag.String("only", "", "measure only these parts, with commas between them: "+partNames())
 	inside := flag.String("inside", "", "for the command itself: measure the part ports of this proxy in a new network namespace, and print JSON")

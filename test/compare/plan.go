@@ -11,7 +11,7 @@ import (
 type plan struct {
 	name        string
 	rounds      int
-	timedRounds int           // rounds of the part throughput, whose figures vary more
+	timedRounds int           // rounds of the parts throughput and own-core, whose figures vary more
 	window      time.Duration // of one throughput figure
 	warmup      time.Duration
 	settle      time.Duration // sessions are idle this long before memory is read
@@ -46,6 +46,7 @@ type part struct {
 
 var parts = []part{
 	{"throughput", measureThroughput},
+	{"own-core", measureOwnCore},
 	{"ports", measurePorts},
 	{"memory", measureMemory},
 	{"flat", measureFlatness},

@@ -169,8 +169,12 @@ func (w *world) startTurnouts(ctx context.Context, n int, settings ...string) (a
 		if err := os.WriteFile(config, []byte(text+strings.Join(settings, "\n")), 0o600); err != nil {
 			return all, fmt.Errorf("write config: %w", err)
 		}
-		if p.process, err = w.start(ctx, w.turnout, p.log, "serve", "--config", config); err != nil {
-			return all, err
+		p.process, err = harness.StartProcess(ctx, harness.ProcessOptions{
+			Path: w.turnout, Args: []string{"serve", "--config", config}, Dir: w.dir, Log: p.log,
+			Env: []string{"GOMAXPROCS=" + strconv.Itoa(w.threads)},
+		})
+		if err != nil {
+			return all, fmt.Errorf("start gateway: %w", err)
 		}
 		all = append(all, p)
 	}

@@ -45,6 +45,10 @@ var (
 	rowLarge        = &row{"… per second", "/s", 0, ""}
 	rowHandshakeCPU = &row{"CPU time per TLS handshake + CONNECT", "µs", 0, "≤ 1"}
 	rowHandshake    = &row{"… per second", "/s", 0, "≥ 1.2"}
+
+	rowOwnCoreCPU        = &row{"own core: CPU time per round trip at full speed", "µs", 1, "≤ 1"}
+	rowOwnCore           = &row{"… per second", "/s", 0, ""}
+	rowOwnCorePartialCPU = &row{"own core: CPU time per round trip at 10 000 a second", "µs", 1, "≤ 1"}
 )
 
 // versusRows are the rows in their order.
@@ -52,6 +56,7 @@ var versusRows = []*row{
 	rowPlainMemory, rowTLSMemory, rowMovableTLS, rowPublishCPU, rowPublish, rowPublishP99, rowPartialCPU, rowPartialP99,
 	rowLightCPU, rowLightP99, rowIdleCPU, rowSingleCPU, rowLargeCPU, rowLarge,
 	rowConnectCPU, rowConnect, rowConnectP99, rowNoReuse, rowHandshakeCPU, rowHandshake,
+	rowOwnCoreCPU, rowOwnCore, rowOwnCorePartialCPU,
 }
 
 // rowKey is a row of one proxy's.

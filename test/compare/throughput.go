@@ -13,29 +13,33 @@ type workload struct {
 	cpu, rate, p99 *row
 }
 
+func publishArgs(sessions int, more ...string) []string {
+	return append(more, arg("clients", sessions), arg("qos", 1))
+}
+
 func listWorkloads() []workload {
 	churn := []string{arg("clients", connectClients), arg("connections", connectFlight)}
-	publish := func(sessions int, more ...string) []string {
-		return append(more, arg("clients", sessions), arg("qos", 1))
-	}
 	return []workload{
 		{"connect", churn, false, rowConnectCPU, rowConnect, rowConnectP99},
-		{"publish", publish(busySessions), false, rowPublishCPU, rowPublish, rowPublishP99},
-		{"publish", publish(busySessions, arg("rate", partialRate)), false, rowPartialCPU, nil, rowPartialP99},
-		{"publish", publish(busySessions, arg("rate", lightRate)), false, rowLightCPU, nil, rowLightP99},
+		{"publish", publishArgs(busySessions), false, rowPublishCPU, rowPublish, rowPublishP99},
+		{"publish", publishArgs(busySessions, arg("rate", partialRate)), false, rowPartialCPU, nil, rowPartialP99},
+		{"publish", publishArgs(busySessions, arg("rate", lightRate)), false, rowLightCPU, nil, rowLightP99},
 		{"idle", []string{arg("clients", busySessions), arg("keep-alive", 3600)}, false, rowIdleCPU, nil, nil},
-		{"publish", publish(1), false, rowSingleCPU, nil, nil},
-		{"publish", publish(largeSessions, arg("size", 64<<10)), false, rowLargeCPU, rowLarge, nil},
+		{"publish", publishArgs(1), false, rowSingleCPU, nil, nil},
+		{"publish", publishArgs(largeSessions, arg("size", 64<<10)), false, rowLargeCPU, rowLarge, nil},
 		{"connect", churn, true, rowHandshakeCPU, rowHandshake, nil},
 	}
 }
 
-// measureThroughput gives each load to one proxy right after the other, because the speed of a virtual machine drifts.
-// Each round has fresh processes, and another proxy comes first.
 func measureThroughput(ctx context.Context, w *world, r *report) error {
-	order := []starter{haproxyStarter, turnoutStarter, epollStarter}
+	return measureRounds(ctx, w, r, []starter{haproxyStarter, turnoutStarter, epollStarter}, listWorkloads())
+}
+
+// measureRounds gives each load to one proxy right after the other, because the speed of a virtual machine drifts.
+// Each round has fresh processes, and another proxy comes first.
+func measureRounds(ctx context.Context, w *world, r *report, order []starter, loads []workload) error {
 	for round := range w.plan.timedRounds {
-		if err := measureRound(ctx, w, r, round, order); err != nil {
+		if err := measureRound(ctx, w, r, round, order, loads); err != nil {
 			return err
 		}
 		order = slices.Concat(order[1:], order[:1])
@@ -43,7 +47,7 @@ func measureThroughput(ctx context.Context, w *world, r *report) error {
 	return nil
 }
 
-func measureRound(ctx context.Context, w *world, r *report, round int, order []starter) error {
+func measureRound(ctx context.Context, w *world, r *report, round int, order []starter, loads []workload) error {
 	var proxies []*proxy
 	for _, s := range order {
 		p, err := s.start(w, ctx)
@@ -56,7 +60,7 @@ func measureRound(ctx context.Context, w *world, r *report, round int, order []s
 		}
 		proxies = append(proxies, p)
 	}
-	for _, load := range listWorkloads() {
+	for _, load := range loads {
 		for _, p := range proxies {
 			if err := load.measure(ctx, w, r, round, p); err != nil {
 				return p.explain(err)
