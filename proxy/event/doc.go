@@ -24,6 +24,7 @@
 //	tls_freeze.go TLS that can move to another process
 //	poller.go     waiting; epoll_linux.go and sys_linux.go with the kernel's help, portable.go with goroutines
 //	yield.go      sharing processors with other goroutines; processors.go adds spare ones
+//	pair.go       two loops on one goroutine at partial load
 //	bulk.go       longer reads for large transfers
 //	batch.go      the reads and the writes of a round in one system call each; engine.go decides whether
 //

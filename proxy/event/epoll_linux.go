@@ -2,6 +2,7 @@ package event
 
 import (
 	"fmt"
+	"math"
 	"os"
 	"slices"
 	"time"
@@ -63,6 +64,28 @@ func (e *epoll) add(c *Conn) error {
 // modify takes up what the connection is interested in now; what it is ready for already becomes an event.
 func (e *epoll) modify(c *Conn) {
 	_ = e.control(unix.EPOLL_CTL_MOD, c.fd, interest(c), c.slot, c.gen) // the socket is open and registered
+}
+
+// guestSlot marks the event of a nested epoll set. No connection or listener has this slot.
+const guestSlot = math.MaxUint32
+
+// nest adds the guest's set to this one, unwatched. It stays there, because adding it again would visit all its sockets.
+func (e *epoll) nest(guest *epoll) error {
+	return e.control(unix.EPOLL_CTL_ADD, guest.fd, 0, guestSlot, 0)
+}
+
+// watchGuest decides whether wait also returns while the guest's set has events.
+func (e *epoll) watchGuest(guest *epoll, watch bool) {
+	var events uint32
+	if watch {
+		events = unix.EPOLLIN
+	}
+	_ = e.control(unix.EPOLL_CTL_MOD, guest.fd, events, guestSlot, 0) // the set is open and nested
+}
+
+// guestHasEvents tells whether the last wait found events in the guest's set. Call it before dispatch.
+func (e *epoll) guestHasEvents() bool {
+	return slices.ContainsFunc(e.events[:e.n], func(ev unix.EpollEvent) bool { return uint32(ev.Fd) == guestSlot })
 }
 
 // wait fills events.

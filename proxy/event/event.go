@@ -146,6 +146,7 @@ func New(o Options) (*Group, error) {
 		g.loops = append(g.loops, l)
 	}
 	g.chooseEngine()
+	g.pairLoops()
 	if o.SpareProcessor && g.engine.Name != EnginePortable {
 		g.joining.Go(g.adjustProcessors)
 	}

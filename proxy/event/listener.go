@@ -91,16 +91,14 @@ func (ln *Listener) Close() error {
 	return err
 }
 
-// each runs f on every loop that still runs, and waits until all have.
+// each runs f on every loop that still runs, in the order of their index, and waits for each.
 func (g *Group) each(f func(*Loop)) {
-	var wg sync.WaitGroup
 	for _, l := range g.loops {
-		wg.Add(1)
-		if !l.Post(func() { defer wg.Done(); f(l) }) {
-			wg.Done()
+		done := make(chan struct{})
+		if l.Post(func() { defer close(done); f(l) }) {
+			<-done
 		}
 	}
-	wg.Wait()
 }
 
 // arrival is an accepted socket on its way to a loop.

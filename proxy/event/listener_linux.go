@@ -53,6 +53,8 @@ func (ln *Listener) startAccepting() error {
 	if err := setInt(ln.fd, unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, deferSeconds); err != nil {
 		return err
 	}
+	// Linux offers a connection to the sets in the order in which they were added, up to the first with a waiting thread.
+	// The hosts of pairs come first, or a connection would wake every pair through its guest.
 	errs := make([]error, len(ln.group.loops))
 	ln.group.each(func(l *Loop) { errs[l.index] = l.poll.ep.attach(l, ln) })
 	return firstError(errs...)

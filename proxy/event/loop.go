@@ -9,17 +9,20 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/tlsrecord"
 )
 
-// Loop is one event loop: a goroutine that everything on it may take for granted to be alone with.
+// Loop is one event loop. Its callbacks run one at a time. They must not wait for another loop, which may be on the
+// same goroutine.
 type Loop struct {
 	group *Group
 	index int
 	poll  *poller
 	conns table
 	load  atomic.Int64 // connections, for the balance of accepting
+	pair  *pair        // nil: the loop never shares a goroutine
 
 	recentRounds atomic.Int64 // see Group.adjustProcessors
+	work         atomic.Int64 // nanoseconds in rounds
 
-	// Of the loop's goroutine alone.
+	// Only for the goroutine that runs the rounds.
 	now    time.Time
 	round  uint32
 	timers wheel
@@ -46,7 +49,7 @@ type Loop struct {
 	posted  []func()
 	ran     []func() // the other array of posted
 	stopped bool     // asked to
-	closed  bool     // Post refuses
+	closed  bool     // Post refuses; only a round sets it, so its goroutine needs no lock to read it
 }
 
 func newLoop(g *Group, index int) (*Loop, error) {
@@ -105,21 +108,14 @@ func (l *Loop) stop() {
 	l.mu.Unlock()
 }
 
-// run is the loop's goroutine. A round serves the events, then the connections that asked for another call, once each, then
-// what was posted and what is due, so that nothing of these starves another.
+// run is the loop's goroutine.
 func (l *Loop) run() {
-	for {
+	for !l.closed {
 		l.poll.wait(l, l.sleep())
-		l.now = time.Now()
-		l.round++
-		l.recentRounds.Add(1)
-		l.poll.dispatch(l)
-		l.serveReady()
-		if l.waiting.Load() && l.runPosted() {
-			break
+		l.serveRound()
+		if l.pair != nil {
+			l.pair.shareGoroutine(l)
 		}
-		l.timers.advance(l.now)
-		l.register()
 	}
 	l.conns.each(func(c *Conn) { c.Close() })
 	l.dropSpares()
@@ -127,6 +123,25 @@ func (l *Loop) run() {
 	l.mu.Lock()
 	l.poll.close()
 	l.mu.Unlock()
+}
+
+// serveRound serves the events, then the connections that asked for another call, once each, then what was posted and
+// what is due, so that nothing of these starves another. It returns how long that took.
+func (l *Loop) serveRound() time.Duration {
+	l.now = time.Now()
+	l.round++
+	l.poll.dispatch(l)
+	l.serveReady()
+	if l.waiting.Load() {
+		l.runPosted()
+	}
+	if !l.closed {
+		l.timers.advance(l.now)
+		l.register()
+	}
+	took := time.Since(l.now)
+	l.work.Add(int64(took))
+	return took
 }
 
 // sleep tells how long to wait for events; 0: not at all, negative: until there is one.
@@ -151,12 +166,12 @@ func (l *Loop) serveReady() {
 	l.spare = round[:0]
 }
 
-// runPosted runs what was posted and tells whether the loop has to end. What was posted before that still runs.
-func (l *Loop) runPosted() bool {
+// runPosted runs what was posted and closes a loop that has to stop. What was posted before that still runs.
+func (l *Loop) runPosted() {
 	l.mu.Lock()
-	round, stopping := l.posted, l.stopped
+	round := l.posted
 	l.posted = l.ran[:0]
-	l.closed = stopping
+	l.closed = l.stopped
 	l.waiting.Store(false)
 	l.mu.Unlock()
 	for i, f := range round {
@@ -169,7 +184,6 @@ func (l *Loop) runPosted() bool {
 	l.mu.Lock()
 	l.ran = round[:0]
 	l.mu.Unlock()
-	return stopping
 }
 
 // register makes connections of this round known to the poller. It comes late so that what could be read and sent at once

@@ -14,7 +14,10 @@ const haveEpoll = false
 
 type epoll struct{ n int }
 
-func (*epoll) busy() bool { panic("no epoll") }
+func (*epoll) busy() bool              { panic("no epoll") }
+func (*epoll) nest(*epoll) error       { panic("no epoll") }
+func (*epoll) watchGuest(*epoll, bool) { panic("no epoll") }
+func (*epoll) guestHasEvents() bool    { panic("no epoll") }
 
 func newEpoll() (*epoll, error)                { panic("no epoll") }
 func (*epoll) add(*Conn) error                 { panic("no epoll") }
