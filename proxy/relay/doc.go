@@ -4,9 +4,9 @@
 // Data flows like this. Both connections live on one loop and the session is the handler of both. What was read before the
 // start ([Session.Start]) goes out first, then each side's bytes go to the other, unchanged and in
 // order, through the loop's buffer: 16 KiB at a time, or up to 64 KiB where the destination has room for that
-// ([event.Conn.BulkBuffer]). After 64 KiB, others have their turn. What a side does not
-// take is held by its connection, and the other side is not read until that has gone out: a session holds at most one
-// buffer for each direction (and what TLS adds). An idle one holds none, and has no goroutine and no timer.
+// ([event.Conn.BulkBuffer]). After 64 KiB, others have their turn. What a side does not take is held by its
+// connection, and the other side is not read until that has gone out: a session holds at most one buffer for each
+// direction (and what TLS adds). An idle one holds none, and has no goroutine and no timer.
 //
 // How a session ends:
 //

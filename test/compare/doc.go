@@ -9,6 +9,8 @@
 // `make compare` runs it in a network namespace of its own when it may, as root on Linux: the host's firewall would take part in every connect. The part
 // ports needs root. It has a further namespace for each proxy, where Linux does not use ports in TIME_WAIT again, as towards remote brokers.
 //
+// The part own-core pins each proxy to one core, and everything else to the others.
+//
 // A round measures the one and then the other; rounds take turns in who is first, and a figure is the median of its rounds. Each round
 // starts the proxies anew. The command judges nothing: it prints what it saw, and the exit status is 1 only when something could not be
 // measured. It uses the product from outside, through its binary and its API.
