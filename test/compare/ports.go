@@ -17,6 +17,14 @@ import (
 // first: an address has 14 000 ports that are found quickly, and this many addresses are enough for 22 000 connects a second.
 const generatorAddresses = 100
 
+func sourceAddressesArg() string {
+	var from []string
+	for i := range generatorAddresses {
+		from = append(from, fmt.Sprintf("127.0.1.%d", i+1))
+	}
+	return arg("source-addresses", strings.Join(from, ","))
+}
+
 // portsResult is what the command in the namespace prints.
 type portsResult struct {
 	Rate     float64 // connects a second
@@ -74,12 +82,8 @@ func measureInside(ctx context.Context, bin, name string, p plan) error {
 		return err
 	}
 	defer measured.stop()
-	var from []string
-	for i := range generatorAddresses {
-		from = append(from, fmt.Sprintf("127.0.1.%d", i+1))
-	}
 	got, err := w.run(ctx, "connect", measured.plain, nil, arg("clients", connectClients), arg("connections", connectFlight),
-		arg("duration", p.ports), arg("warmup", p.warmup), arg("source-addresses", strings.Join(from, ",")))
+		arg("duration", p.ports), arg("warmup", p.warmup), sourceAddressesArg())
 	if err != nil {
 		return measured.explain(err)
 	}

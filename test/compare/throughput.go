@@ -19,8 +19,10 @@ func publishArgs(sessions int, more ...string) []string {
 
 func listWorkloads() []workload {
 	churn := []string{arg("clients", connectClients), arg("connections", connectFlight)}
+	// From one address, the generator runs out of ports at 14 000 connects a second, and then measures itself.
+	fastChurn := append([]string{sourceAddressesArg()}, churn...)
 	return []workload{
-		{"connect", churn, false, rowConnectCPU, rowConnect, rowConnectP99},
+		{"connect", fastChurn, false, rowConnectCPU, rowConnect, rowConnectP99},
 		{"publish", publishArgs(busySessions), false, rowPublishCPU, rowPublish, rowPublishP99},
 		{"publish", publishArgs(busySessions, arg("rate", partialRate)), false, rowPartialCPU, nil, rowPartialP99},
 		{"publish", publishArgs(busySessions, arg("rate", lightRate)), false, rowLightCPU, nil, rowLightP99},
