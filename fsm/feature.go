@@ -22,8 +22,11 @@ const (
 	// FeaturesFourth has even hash rings, and device records that say which connections they are for.
 	FeaturesFourth Features = 6
 
+	// Level7 has invites that can be listed and revoked, and the commands and fields whose method features names it.
+	Level7 Features = 7
+
 	// LatestFeatures is what this release knows.
-	LatestFeatures = FeaturesFourth
+	LatestFeatures = Level7
 )
 
 // laterCommand is a command that some releases do not know, or in which they would ignore a field that is set.
