@@ -135,6 +135,7 @@ type API struct {
 	spooled         atomic.Int64       // bytes of lists in temporary files
 	dataDir         string
 	bodies          bodyBudget
+	largeBodies     bodyBudget    // of the operations whose limit is above maxBodies
 	batches         chan struct{} // one for each import or removal that may be read at once; its batch takes a few times maxBatchBytes
 	failures        *rate.Limiter // log lines about requests without a valid token
 

@@ -26,6 +26,7 @@ type bodyBudget struct{ used atomic.Int64 }
 type countedBody struct {
 	io.Reader
 	budget *bodyBudget
+	limit  int64 // of the budget
 	read   int64
 	taken  int64
 }
@@ -36,7 +37,7 @@ func (b *countedBody) Read(p []byte) (int, error) {
 	b.read += int64(n)
 	if more := b.read - freeBody - b.taken; more > 0 {
 		b.taken += more
-		if b.budget.used.Add(more) > maxBodies {
+		if b.budget.used.Add(more) > b.limit {
 			return n, errBodies
 		}
 	}

@@ -81,11 +81,12 @@ func settingsPatchJSON(topo *fsm.Topology) *client.SettingsPatch {
 type applyFleetInput struct {
 	WriteParams
 	ForceParam
-	Revision int  `header:"Turnout-Revision" minimum:"1" doc:"Fields of later revisions of the API stay as they are"`
-	DryRun   bool `query:"dry_run" doc:"true: change nothing, and return the differences"`
-	Prune    bool `query:"prune" doc:"true: remove the clusters, static nodes and rules that a given section lacks"`
-	Body     client.Fleet
-	writer   http.ResponseWriter
+	Revision   int  `header:"Turnout-Revision" minimum:"1" doc:"Fields of later revisions of the API stay as they are"`
+	DryRun     bool `query:"dry_run" doc:"true: change nothing, and return the differences"`
+	Prune      bool `query:"prune" doc:"true: remove the clusters, static nodes and rules that a given section lacks"`
+	ChangeRing bool `query:"change_ring" doc:"true: also replace the ring that a rebalance gives a cluster"`
+	Body       client.Fleet
+	writer     http.ResponseWriter
 }
 
 // Resolve implements huma.Resolver.

@@ -92,6 +92,7 @@ func (f *fleetPlan) addClusters(ctx context.Context) *problem {
 		}
 		cmd := &fsm.PutCluster{Name: name, Spec: mergeSpec(f.before, name, sent, f.revision)}
 		f.keepNodes(cmd)
+		f.keepEvenRing(cmd, place)
 		if warning := warnOfCertificate(f.before.Cluster(name), sent.TLS); warning != "" {
 			f.result.Warnings = append(f.result.Warnings, place+".tls.cert: "+warning)
 		}
@@ -140,6 +141,18 @@ func (f *fleetPlan) keepNodes(cmd *fsm.PutCluster) {
 		}
 	}
 	cmd.Spec.Addresses = all
+}
+
+// keepEvenRing keeps the ring that a rebalance gives a cluster. A file from before the rebalance names the old ring.
+func (f *fleetPlan) keepEvenRing(cmd *fsm.PutCluster, place string) {
+	stored := f.before.Cluster(cmd.Name)
+	if f.in.ChangeRing || stored == nil || cmd.Spec.Ring == stored.Spec.Ring ||
+		stored.Spec.Ring != stored.WithEvenRing().Spec.Ring || cmd.Validate() != nil {
+		return
+	}
+	cmd.Spec.Ring = stored.Spec.Ring
+	f.result.Warnings = append(f.result.Warnings, place+".ring: the cluster keeps its even ring, because the file may "+
+		"be older than a rebalance; export the file again, or use --change-ring")
 }
 
 // addRules plans the list of rules. A rule that is kept stays ahead of the listed rule that followed it.

@@ -226,7 +226,10 @@ func (a *API) strictBody(t reflect.Type, limit int64) func(huma.Context, func(hu
 			return
 		}
 		r.Header.Set("Content-Type", "application/json") // huma knows only this spelling
-		body := &countedBody{Reader: http.MaxBytesReader(w, r.Body, limit), budget: &a.bodies}
+		body := &countedBody{Reader: http.MaxBytesReader(w, r.Body, limit), budget: &a.bodies, limit: maxBodies}
+		if limit > maxBodies { // a fleet file, which must not keep other requests out
+			body.budget, body.limit = &a.largeBodies, limit
+		}
 		defer body.release()
 		b, p := readBody(w, r, body, limit)
 		if p == nil && len(bytes.TrimSpace(b)) == 0 {

@@ -12,14 +12,28 @@ import (
 	"unicode/utf8"
 
 	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/fsm"
 )
 
-// Bounds of JSON from outside. The deepest type that is taken has three levels, and the largest, a cluster with all its nodes, some hundred values.
-// A value takes far more memory than the two bytes that it may have been sent in.
+// Bounds of JSON from outside. A value takes far more memory than the two bytes that it may have been sent in.
 const (
-	maxDepth  = 16
-	maxValues = 4096
+	maxDepth = 16
+	// maxValues has room for any single record, such as a cluster with all its nodes.
+	maxValues      = 4096
+	maxRulesValues = maxValues + fsm.MaxRules*20
+	maxFleetValues = maxRulesValues + fsm.MaxClusters*(fsm.MaxClusterNodes+100)
 )
+
+// limitValues returns how many values a body of this type may have.
+func limitValues(t reflect.Type) int {
+	switch t {
+	case reflect.TypeFor[client.Fleet]():
+		return maxFleetValues
+	case reflect.TypeFor[client.RuleList]():
+		return maxRulesValues
+	}
+	return maxValues
+}
 
 // onlySyntax takes any JSON value and keeps nothing of it.
 type onlySyntax struct{}
@@ -40,7 +54,7 @@ func decodeStrict(data []byte, v any, prefix string) *problem {
 	if loneSurrogate(data) {
 		return badRequest(prefix, "contains half of a surrogate pair")
 	}
-	w := walker{dec: json.NewDecoder(bytes.NewReader(data)), left: maxValues}
+	w := walker{dec: json.NewDecoder(bytes.NewReader(data)), limit: limitValues(reflect.TypeOf(v).Elem())}
 	w.dec.UseNumber()
 	if p := w.value(prefix, 0, reflect.TypeOf(v).Elem()); p != nil {
 		return p
@@ -91,8 +105,8 @@ func wanted(t reflect.Type) string {
 
 // walker reads a JSON value token by token beside the type that it is meant for.
 type walker struct {
-	dec  *json.Decoder
-	left int // values that may still come
+	dec         *json.Decoder
+	seen, limit int // values
 }
 
 // value checks one value. t is nil where anything goes; syntax is known to be good.
@@ -100,8 +114,8 @@ func (w *walker) value(location string, depth int, t reflect.Type) *problem {
 	if depth > maxDepth {
 		return badRequest(location, fmt.Sprintf("is nested deeper than %d levels", maxDepth))
 	}
-	if w.left--; w.left < 0 {
-		return unprocessable(location, fmt.Sprintf("is too much: a request may have %d values", maxValues))
+	if w.seen++; w.seen > w.limit {
+		return unprocessable(location, fmt.Sprintf("is too much: a request may have %d values", w.limit))
 	}
 	for t != nil && t.Kind() == reflect.Pointer {
 		t = t.Elem()

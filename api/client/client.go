@@ -208,12 +208,17 @@ func (c *Client) do(ctx context.Context, r request, extra time.Duration, out any
 }
 
 func decodeAnswer(resp *http.Response, out any) error {
-	b, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes+1))
+	limit := maxAnswerBytes
+	switch out.(type) {
+	case *Fleet, *FleetResult:
+		limit = maxFleetAnswerBytes
+	}
+	b, err := io.ReadAll(io.LimitReader(resp.Body, int64(limit)+1))
 	switch {
 	case err != nil:
 		return fmt.Errorf("read answer: %w", err)
-	case len(b) > maxAnswerBytes:
-		return fmt.Errorf("read answer: more than %d bytes", maxAnswerBytes)
+	case len(b) > limit:
+		return fmt.Errorf("read answer: more than %d bytes", limit)
 	case out == nil:
 		return nil
 	}

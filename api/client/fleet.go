@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"net/http"
+	"time"
 )
 
 // Fleet is the replicated configuration: what operators decide, apart from single devices.
@@ -51,7 +52,16 @@ type ApplyOptions struct {
 	DryRun bool // change nothing
 	Prune  bool // remove the clusters, static nodes and rules that a given section does not have
 	Force  bool // store rules although one of them could never apply
+	// ChangeRing also replaces the ring that a rebalance gives a cluster. Otherwise that ring stays, with a warning.
+	ChangeRing bool
 }
+
+const (
+	// maxFleetAnswerBytes has room for the old and the new values of the largest fleet.
+	maxFleetAnswerBytes = 512 << 20
+	// clusterWait is added to the timeout for each cluster of a fleet, because each is a write of its own.
+	clusterWait = time.Second
+)
 
 // ExportFleet returns the configuration. Applying it changes nothing.
 func (c *Client) ExportFleet(ctx context.Context) (out Fleet, err error) {
@@ -62,12 +72,13 @@ func (c *Client) ExportFleet(ctx context.Context) (out Fleet, err error) {
 // ApplyFleet writes what differs from f. If any part of f is invalid, it writes nothing.
 func (c *Client) ApplyFleet(ctx context.Context, f Fleet, o ApplyOptions, w WriteOptions) (out FleetResult, err error) {
 	query := w.query()
-	for name, set := range map[string]bool{"dry_run": o.DryRun, "prune": o.Prune, "force": o.Force} {
+	flags := map[string]bool{"dry_run": o.DryRun, "prune": o.Prune, "force": o.Force, "change_ring": o.ChangeRing}
+	for name, set := range flags {
 		if set {
 			query.Set(name, "true")
 		}
 	}
 	r := request{method: http.MethodPost, path: "/v1/fleet:apply", query: query, header: w.header(), body: f}
-	err = c.do(ctx, r, previewWait+w.wait(), &out)
+	err = c.do(ctx, r, previewWait+time.Duration(len(f.Clusters))*clusterWait+w.wait(), &out)
 	return out, err
 }

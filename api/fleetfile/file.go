@@ -17,8 +17,9 @@ import (
 	"github.com/turnout-mqtt/turnout/api/yamlfile"
 )
 
-// MaxBytes limits a file, and a request that applies one.
-const MaxBytes = 8 << 20
+// MaxBytes limits a file, and a request that applies one. It has room for the most clusters and nodes that the
+// gateways store, all with the longest names and addresses.
+const MaxBytes = 256 << 20
 
 // File is a fleet with the lines of its values.
 type File struct {

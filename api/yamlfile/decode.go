@@ -2,6 +2,7 @@ package yamlfile
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -57,6 +58,9 @@ func decode(text []byte, out any, places Places) error {
 		return explainSyntax(err, lines)
 	}
 	c := checker{seen: map[visit]bool{}, lines: lines, places: places}
+	if json.Valid(text) {
+		c.lines = nil // JSON has no comments or continued values to look for, and may be one very long line
+	}
 	for _, n := range doc.Content {
 		c.value(n, reflect.TypeOf(out).Elem(), "", n.Line)
 	}

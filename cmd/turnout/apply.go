@@ -61,6 +61,7 @@ static nodes and rules are removed only with --prune.`,
 	f.BoolVar(&o.DryRun, "dry-run", false, "write nothing, and print the differences")
 	f.BoolVar(&o.Prune, "prune", false, "remove the clusters, static nodes and rules that the file's sections lack")
 	f.BoolVar(&o.Force, "force", false, "store clusters without testing them, and rules that look like mistakes")
+	f.BoolVar(&o.ChangeRing, "change-ring", false, "also replace the ring that a rebalance gives a cluster")
 	changeIdentity := f.Bool("change-identity", false, "change the identity template although devices are recorded")
 	w := addWriteFlags(c)
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {
