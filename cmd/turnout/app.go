@@ -47,6 +47,11 @@ func (e usageError) Error() string { return string(e) }
 
 // main runs the command line and returns the exit code.
 func (a *app) main(ctx context.Context, args []string) int {
+	var flushOut, flushErr func()
+	a.stdout, flushOut = guardTerminal(a.stdout)
+	a.stderr, flushErr = guardTerminal(a.stderr)
+	defer flushErr()
+	defer flushOut()
 	root := a.rootCommand()
 	root.SetArgs(args)
 	root.SetIn(a.stdin)

@@ -117,7 +117,7 @@ func (b *batchReport) printResult(r *client.BatchResult) error {
 		b.failed++
 	}
 	if b.shares && b.progress.open {
-		fmt.Fprint(b.a.stderr, "\r\x1b[K")
+		fmt.Fprint(unguarded(b.a.stderr), "\r\x1b[K")
 	}
 	if b.a.output == outputJSON {
 		r.Line = 0 // of the request, not of the file

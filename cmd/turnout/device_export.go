@@ -48,9 +48,14 @@ In CSV, a value that a spreadsheet would change, such as 000417 or =1+2, is writ
 		if err != nil {
 			return fmt.Errorf("write export: %w", err)
 		}
+		// A line end in a key would look like another row. JSON escapes it anyway.
+		escape := form == formatCSV && isTerminal(unguarded(a.stdout))
 		for line, err := range cl.ExportDevices(ctx, q) {
 			if err != nil {
 				return errors.Join(err, flush(), out.Flush())
+			}
+			if escape {
+				line.Key = escapeControls(line.Key)
 			}
 			if err := write(line); err != nil {
 				return fmt.Errorf("write export: %w", err)

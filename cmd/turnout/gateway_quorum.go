@@ -25,7 +25,7 @@ func (a *app) confirmDrain(ctx context.Context, cl *client.Client, id string, su
 		return nil
 	}
 	fmt.Fprintf(a.stderr, "turnout: gateway drain: warning: %s\n", warning)
-	if sure || !isTerminal(a.stdin) || !isTerminal(a.stderr) {
+	if sure || !isTerminal(a.stdin) || !isTerminal(unguarded(a.stderr)) {
 		return nil
 	}
 	fmt.Fprint(a.stderr, "Drain it anyway? [y/N] ")

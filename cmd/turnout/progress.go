@@ -53,7 +53,7 @@ func (p *progress) note(text string) { p.print(text, text) }
 func (p *progress) print(text, note string) {
 	text = oneLine(text)
 	if p.terminal > 0 {
-		fmt.Fprintf(p.a.stderr, "\r%s\x1b[K", characters.Truncate(text, max(1, p.terminal-1), "…"))
+		fmt.Fprintf(unguarded(p.a.stderr), "\r%s\x1b[K", characters.Truncate(text, max(1, p.terminal-1), "…"))
 		p.open = true
 		return
 	}

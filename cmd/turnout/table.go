@@ -45,7 +45,7 @@ func (a *app) newTable(header []string, expendable ...string) *table {
 
 // terminalColumns returns the width of the terminal that w is, 0 if it is none.
 func terminalColumns(w io.Writer) int {
-	f, ok := w.(*os.File)
+	f, ok := unguarded(w).(*os.File)
 	if !ok {
 		return 0
 	}

@@ -73,7 +73,7 @@ func (a *app) printTop(ctx context.Context, cl *client.Client, l *client.SeriesL
 		terminal = terminalColumns(a.stdout)
 	}
 	if again && terminal > 0 {
-		if _, err := io.WriteString(a.stdout, clearScreen); err != nil {
+		if _, err := io.WriteString(unguarded(a.stdout), clearScreen); err != nil {
 			return err
 		}
 	}
