@@ -36,6 +36,7 @@ type listCheck struct {
 	repeated func(key string) bool // whether a key has several lines
 	draft    *fsm.Draft            // the records of those keys after the lines so far
 	keys     devicelist.Repeats
+	warnings *listWarnings
 
 	effect                        client.ImportEffect
 	missing, rejected, duplicates int
@@ -53,7 +54,12 @@ func (im *importer) checkList(lines lineSource) *problem {
 	if p != nil {
 		return p
 	}
+	otherCases, p := c.warnings.listOtherCases(c.tables, lines)
+	if p != nil {
+		return p
+	}
 	r := &im.result
+	r.Warnings = slices.Concat(r.Warnings, otherCases, c.warnings.listRefusals())
 	r.Rejected += c.rejected
 	total := len(r.Problems) + r.MoreProblems + c.rejected
 	r.Problems = append(r.Problems, c.problems...)
@@ -77,6 +83,7 @@ func (im *importer) checkList(lines lineSource) *problem {
 // checkLines makes one pass over a list.
 func (im *importer) checkLines(lines lineSource, repeated func(string) bool) (*listCheck, *problem) {
 	c := &listCheck{tables: im.api.tables, remove: im.remove, repeated: repeated, draft: im.api.tables.NewDraft()}
+	c.warnings = im.api.newListWarnings()
 	return c, lines(func(line int, text []byte) *problem {
 		change, p := parseLine(text)
 		if p == nil {
@@ -98,13 +105,16 @@ func (c *listCheck) countChange(line int, change *fsm.DeviceChange) *problem {
 		change = &fsm.DeviceChange{Key: change.Key} // only the key counts
 	}
 	c.keys.Add(string(change.Key))
-	preview, again := c.tables.Preview, false
-	if c.repeated(string(change.Key)) {
-		preview, again = c.draft.Put, c.draft.Has(change.Key)
-	}
-	effect, err := preview(change)
+	repeated, again := c.repeated(string(change.Key)), c.draft.Has(change.Key)
+	device, effect, err := c.draft.Try(change, repeated)
 	if err != nil {
 		return lineRefusal(err)
+	}
+	if effect == fsm.EffectNew {
+		c.warnings.noteNewKey(change.Key)
+	}
+	if !c.remove {
+		c.warnings.noteRecord(line, change, &device, repeated)
 	}
 	if again && !c.remove {
 		c.duplicates++

@@ -74,6 +74,15 @@ func (t *Tables) eachRow(visit func(DeviceKey, row) bool) {
 	}
 }
 
+// EachKey calls visit with the key of every device, and holds no lock meanwhile. The key is valid until visit returns.
+func (t *Tables) EachKey(visit func(DeviceKey)) {
+	for s := (scan{table: t.rows.Load()}); s.load(); {
+		for i := range s.page.n() {
+			visit(keyIn(s.page.record(i)))
+		}
+	}
+}
+
 // keyIn returns the key of a record without copying it.
 func keyIn(record []byte) DeviceKey {
 	key := recordKey(record)

@@ -44,11 +44,17 @@ func (t *Tables) NewDraft() *Draft { return &Draft{t, map[DeviceKey]row{}} }
 
 // Put is [Tables.Preview] after the changes that the draft has accepted so far.
 func (d *Draft) Put(ch *DeviceChange) (Effect, error) {
+	_, effect, err := d.Try(ch, true)
+	return effect, err
+}
+
+// Try is [Draft.Put] that also returns the record after the change. The draft remembers the change only with keep.
+func (d *Draft) Try(ch *DeviceChange, keep bool) (Device, Effect, error) {
 	r, effect, err := d.tables.previewRow(ch, d.rows)
-	if err == nil {
+	if err == nil && keep {
 		d.rows[ch.Key] = r
 	}
-	return effect, err
+	return r.device(ch.Key), effect, err
 }
 
 // Has reports whether the draft has accepted a change of a device.

@@ -42,6 +42,25 @@ func (r rules) ForecastRules(ctx context.Context, list []fsm.Rule) (out client.R
 	return out, nil
 }
 
+// JudgeRefusals returns a function that says why a device that is not blocked will be refused, or "".
+func (r rules) JudgeRefusals() func(*fsm.Device) string {
+	const noCluster = "it has no cluster, and the policy refuses unknown devices"
+	topo := r.tables.Topology()
+	id, _ := route.ParseIdentity(topo.Settings.Identity) // without it, the forecaster is never certain
+	forecaster := route.NewForecaster(id, topo.Rules.List())
+	return func(d *fsm.Device) string {
+		switch rule, certain := forecaster.Rule(d); {
+		case rule != nil && rule.Action == fsm.RuleRefuse:
+			return "a routing rule refuses it"
+		case rule != nil && rule.Action == fsm.RuleCluster, d.Cluster != 0, topo.Settings.Unknown.Kind != fsm.PolicyRefuse:
+			return ""
+		case !certain:
+			return noCluster + ", unless a routing rule matches its connection"
+		}
+		return noCluster + "; name a cluster for it"
+	}
+}
+
 // CountRuleEffect implements api.RuleEffects.
 func (r rules) CountRuleEffect(ctx context.Context, list []fsm.Rule, at int) (client.RuleEffect, error) {
 	id, err := route.ParseIdentity(r.tables.Topology().Settings.Identity)

@@ -30,7 +30,7 @@ var refusalTexts = map[result]string{
 
 	result(route.Blocked):         "an operator blocked the device; turnout device unblock lets it connect again",
 	result(route.RuleRefuses):     "a routing rule refuses the device; turnout device route names the rule",
-	result(route.UnknownDevice):   "there is no record of the device, and the policy refuses unknown devices; turnout device assign makes it known",
+	result(route.UnknownDevice):   "no record names a cluster for the device, and the policy refuses unknown devices; turnout device assign makes it known",
 	result(route.NoCluster):       "the cluster of the device does not exist, or there is none for new devices; see turnout device route",
 	result(route.NoNode):          "the cluster of the device has no node with an address; see turnout cluster node list",
 	result(route.PinGone):         "the device is strictly pinned to a node that has left the cluster",

@@ -265,7 +265,7 @@ type ImportResult struct {
 	Rejected     int           `json:"rejected,omitempty" doc:"Rows that were not taken"`
 	Problems     []ListProblem `json:"problems,omitempty" doc:"What is wrong with the list, the first 100"`
 	MoreProblems int           `json:"more_problems,omitempty" doc:"Problems that are not listed"`
-	Warnings     []ListProblem `json:"warnings,omitempty" doc:"Rows that could be read in two ways, one of each kind"`
+	Warnings     []ListProblem `json:"warnings,omitempty" doc:"Ignored columns, and valid rows that may not have the intended effect"`
 	Created      int           `json:"created,omitempty" doc:"Devices that had no record before the import"`
 	Missing      int           `json:"missing,omitempty" doc:"With a removal: keys that had no record"`
 	Changes      *ImportEffect `json:"changes,omitempty" doc:"With dry_run: what the import would do"`

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/turnout-mqtt/turnout/api/client"
 )
@@ -28,13 +29,14 @@ func (r *Report) add(p ...client.ListProblem) {
 	r.More += len(p) - room
 }
 
-// Check reads the whole list and says what is wrong with it. Columns that a device list does not have are problems. So are rows that contradict
+// Check reads the whole list and says what is wrong with it. Columns that look like a mistyped known one are problems. So are rows that contradict
 // an earlier row of their key, but not in NDJSON, where programs may add later changes below earlier ones.
 func (l *List) Check() (*Report, error) {
 	report := &Report{}
 	report.add(l.unknownColumns()...)
 	var keys Repeats
 	var rounded rounding
+	var hex hexSurvey
 	changed := lookalikes()
 	warned := map[string]int{} // rows by message
 	for row, err := range l.allRows() {
@@ -56,12 +58,19 @@ func (l *List) Check() (*Report, error) {
 		}
 		report.Devices++
 		keys.Add(row.Device.Key)
+		if l.Form.Format == CSV || l.Form.Format == XLSX {
+			hex.add(l, &row)
+		}
 		if (l.Form.Format == CSV || l.Form.Format == XLSX) && !row.keptKey {
 			rounded.add(row.Device.Key, row.Line)
 			for i := range changed {
 				changed[i].add(Ordinary(row.Device.Key), row.Line)
 			}
 		}
+	}
+	if verdict := hex.judge(); len(l.hex.suspects) == 0 && len(verdict.suspects) > 0 {
+		l.hex = verdict
+		return l.Check() // only the whole list shows which rows are concerned
 	}
 	for i, w := range report.Warnings {
 		if rows := warned[w.Message]; rows > 1 {
@@ -85,7 +94,7 @@ func (l *List) Check() (*Report, error) {
 	return report, nil
 }
 
-// unknownColumns lists the columns with a name that means nothing to a gateway, and those that are there twice.
+// unknownColumns lists the columns with an unknown name that must not be ignored, and those that are there twice.
 func (l *List) unknownColumns() (out []client.ListProblem) {
 	if l.Form.Format == JSON {
 		return nil // each entry has its own members
@@ -93,8 +102,11 @@ func (l *List) unknownColumns() (out []client.ListProblem) {
 	for i, name := range l.header.names {
 		original := clean(l.header.original[i])
 		switch {
-		case name == "" && original != "" && !l.foreign:
-			out = append(out, client.ListProblem{Line: l.header.line, Column: strconv.Itoa(i + 1), Value: short(original), Message: "the column is not known"})
+		case name == "" && original != "" && !l.foreign && l.judgeTitle(original) != "":
+			shown, _, _ := strings.Cut(original, doubtMark)
+			out = append(out, client.ListProblem{
+				Line: l.header.line, Column: strconv.Itoa(i + 1), Value: short(shown), Message: l.judgeTitle(original),
+			})
 		case name != "" && slices.Contains(l.header.names[:i], name):
 			out = append(out, client.ListProblem{Line: l.header.line, Column: name, Value: short(original), Message: "the column is there twice"})
 		}

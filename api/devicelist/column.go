@@ -112,6 +112,7 @@ func (l *List) adoptHeader(h header) error {
 	l.header = h
 	keyAt := h.keyColumn()
 	title := clean(h.original[keyAt])
+	defer l.noteIgnored()
 	if l.foreign = l.options.KeyColumn != "" || columnOf(title) != "key"; !l.foreign {
 		return l.checkKeyColumn()
 	}

@@ -56,6 +56,9 @@ type List struct {
 	sound     bool                                       // Check found nothing
 	tidied    bool                                       // a pass has read something in another way than it is written
 	repeated  map[uint64]bool                            // hashes of keys that come more than once, after Check
+
+	numericRows []int      // of a workbook: the rows that store their key as a number
+	hex         hexVerdict // after Check
 }
 
 // Row is one device of a list.
@@ -331,6 +334,7 @@ func (l *List) parseRecord(cells []string, line int) Row {
 	if len(cells) == 1 && !l.separated && !row.keptKey {
 		l.checkSeparator(&row, cells[0])
 	}
+	l.checkHexKey(&row)
 	l.checkCluster(&row)
 	return row
 }

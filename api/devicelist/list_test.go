@@ -185,7 +185,7 @@ func TestDoubtfulEncodings(t *testing.T) {
 
 // What cannot be right is reported with its place, and the other rows are counted.
 func TestProblems(t *testing.T) {
-	l, err := Open(strings.NewReader("Remarks,key,cluster,blocked,,\nold,a-1,west,,,\n,8.96529E+19,west,,,\n,a-1,east,,,\n,,west,,,\n,a\x00b,west,,,\n"+
+	l, err := Open(strings.NewReader("Pinn,key,cluster,blocked,,\nold,a-1,west,,,\n,8.96529E+19,west,,,\n,a-1,east,,,\n,,west,,,\n,a\x00b,west,,,\n"+
 		",a-2,west,perhaps,,\n,a-3,#REF!,,,\n,a-4,west,,,stray\n,"+strings.Repeat("x", 257)+",west,,,\n,a-5\ufffd,,,,\n,a-6,west,,,\n"), Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -198,7 +198,7 @@ func TestProblems(t *testing.T) {
 	for _, p := range r.Problems {
 		got = append(got, fmt.Sprintf("%d %s %.12s", p.Line, p.Column, p.Value))
 	}
-	want := []string{"1 1 Remarks", "3 key 8.96529E+19", "4 key a-1", "5 key ", "6 key a\x00b", "7 blocked perhaps", "8 cluster #REF!", "9  stray",
+	want := []string{"1 1 Pinn", "3 key 8.96529E+19", "4 key a-1", "5 key ", "6 key a\x00b", "7 blocked perhaps", "8 cluster #REF!", "9  stray",
 		"10 key xxxxxxxxxxxx", "11 key a-5\ufffd"}
 	if diff := cmp.Diff(want, got); diff != "" || r.Devices != 2 || r.Rejected != 9 || r.More != 0 {
 		t.Errorf("%d devices, %d rejected, %d more\n%s", r.Devices, r.Rejected, r.More, diff)

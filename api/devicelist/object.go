@@ -16,7 +16,19 @@ import (
 // parseObject makes a device of an object with the members of an export.
 func (l *List) parseObject(text []byte, line int) Row {
 	device, value, wrong, exact := object(text)
+	var dropped []string
+	if strings.Contains(wrong, "unknown field") && !paddedBase64.MatchString(device.Key) {
+		if text, dropped = dropUnknownMembers(text); len(dropped) > 0 {
+			device, value, wrong, _ = object(text)
+			exact = false
+		}
+	}
 	row := Row{Line: line, Device: device}
+	for _, name := range dropped {
+		if len(l.notes) < maxProblems {
+			l.addNote(line, name, "the member "+quote(name)+" is ignored")
+		}
+	}
 	l.tidied = l.tidied || !exact
 	if wrong != "" {
 		row.problem("", value, wrong)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -23,7 +24,13 @@ type sheet struct {
 	rows        int
 	firstHidden int
 	merged      []string // ranges such as B2:B9
+
+	book    *workbook
+	numeric map[int][]int // by column from 1: the rows that store a number there
+	arrays  []cellRange   // of array formulas; only the first cell of each has the formula
 }
+
+type cellRange struct{ left, right, bottom int }
 
 // storedRow is what the library does not tell about a row: the types and stored values of its cells.
 type storedRow struct {
@@ -35,8 +42,12 @@ type storedRow struct {
 type storedCell struct {
 	Name    string  `xml:"r,attr"`
 	Type    string  `xml:"t,attr"`
-	Value   string  `xml:"v"`
-	Formula *string `xml:"f"`
+	Style   int     `xml:"s,attr"`
+	Value   *string `xml:"v"`
+	Formula *struct {
+		Type  string `xml:"t,attr"`
+		Range string `xml:"ref,attr"`
+	} `xml:"f"`
 }
 
 // convertSheet takes the text of each cell from the library, and compares it with the stored value. That second
@@ -52,7 +63,7 @@ func (b *workbook) convertSheet(name string) (*sheet, error) {
 		return nil, err
 	}
 	defer shown.Close()
-	s, limited := &sheet{}, &budget{from: part}
+	s, limited := &sheet{book: b, numeric: map[int][]int{}}, &budget{from: part}
 	for decoder := xml.NewDecoder(limited); int64(s.text.Len()) <= b.limit; {
 		limited.left = maxEntry
 		switch err := s.readElement(decoder, shown); {
@@ -113,15 +124,31 @@ func (s *sheet) addRow(row *storedRow, shown *excelize.Rows) error {
 		if column <= before {
 			return errors.New("the cells are out of order")
 		}
-		if c.Value != "" || c.Formula != nil {
+		if computed := s.isComputed(&c, column, number); computed || c.value() != "" {
 			cells = append(cells, make([]string, max(0, column-len(cells)))...)
-			cells[column-1] = c.chooseText(cells[column-1])
+			cells[column-1] = c.chooseText(cells[column-1], computed, s.book)
+			if c.Type == "" || c.Type == "n" {
+				s.numeric[column] = append(s.numeric[column], number)
+			}
 		}
 	}
 	if row.Hidden && len(cells) > 0 {
 		s.firstHidden = cmp.Or(s.firstHidden, number)
 	}
 	return s.writeLine(cells)
+}
+
+// isComputed reports whether a formula gives a cell its value. It must see all cells in their order.
+func (s *sheet) isComputed(c *storedCell, column, row int) bool {
+	s.arrays = slices.DeleteFunc(s.arrays, func(r cellRange) bool { return r.bottom < row })
+	if c.Formula == nil {
+		return slices.ContainsFunc(s.arrays, func(r cellRange) bool { return r.left <= column && column <= r.right })
+	}
+	if _, end, found := strings.Cut(c.Formula.Range, ":"); found && c.Formula.Type == "array" && len(s.arrays) < maxTitles {
+		right, bottom, _ := excelize.CellNameToCoordinates(end)
+		s.arrays = append(s.arrays, cellRange{column, right, bottom})
+	}
+	return true
 }
 
 // cellEscapes keeps a row in one line. Like a line end, \v is trimmed around a value and refused within one.
@@ -144,18 +171,24 @@ func (s *sheet) writeLine(cells []string) error {
 	return s.text.WriteByte('\n')
 }
 
+func (c *storedCell) value() string { return *cmp.Or(c.Value, new("")) }
+
 // chooseText returns the value that a cell means. A number counts only if it is shown with its own digits.
-func (c *storedCell) chooseText(shown string) string {
+func (c *storedCell) chooseText(shown string, computed bool, book *workbook) string {
 	const retype = "; format the column as text and enter it again"
 	switch {
-	case c.Value == "" && c.Type != "str":
+	case c.Type == "inlineStr" && shown != "":
+		return shown
+	case c.Value == nil, c.value() == "" && (c.Type != "str" || book.stale):
 		return doubtMark + "the formula has no stored result; open the workbook in a spreadsheet and save it"
+	case computed && book.stale && c.value() == "0" && c.Type != "b" && c.Type != "s":
+		return shown + doubtMark + "the formula was never calculated; recalculate the workbook in a spreadsheet and save it"
 	case c.Type == "e":
 		return shown + doubtMark + "this is the error of a formula"
 	case c.Type != "" && c.Type != "n" && c.Type != "d":
 		return shown
 	}
-	number, err := strconv.ParseFloat(c.Value, 64)
+	number, err := strconv.ParseFloat(c.value(), 64)
 	digits := strconv.FormatFloat(number, 'f', -1, 64)
 	switch {
 	case err != nil || number != math.Trunc(number):
@@ -163,8 +196,8 @@ func (c *storedCell) chooseText(shown string) string {
 		return shown + doubtMark + "a spreadsheet keeps only 15 digits of a number" + retype
 	case strings.TrimLeft(shown, "0") == strings.TrimLeft(digits, "0"):
 		return shown // with the zeros of a format such as 000000
-	case shortened.MatchString(shown) && len(digits) > 11 && !strings.HasSuffix(digits, "00000"):
-		return digits // an IMEI in the general format; zeros at the end would be what is left of 12E10
+	case shortened.MatchString(shown) && len(digits) > 11 && !strings.HasSuffix(digits, "00000") && book.isGeneral(c.Style):
+		return digits // an IMEI; zeros at the end or a scientific format would be what is left of 12E10
 	}
 	return shown + doubtMark + "the cell is a date, a fraction or a formatted number" + retype
 }

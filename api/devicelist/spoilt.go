@@ -41,6 +41,10 @@ func invisible(r rune) bool {
 var (
 	// shortened is a long number as a spreadsheet or a program shows and then saves it: 8.96529E+19.
 	shortened = regexp.MustCompile(`^[+-]?[0-9]([.,][0-9]+)?(E[+-]|e\+)[0-9]{2,3}$`)
+	// scientific is the same with a short exponent, or one without a sign: 1.234E8.
+	scientific = regexp.MustCompile(`^[0-9]([.,][0-9]+E[+-]?[0-9]{1,3}|E\+[0-9])$`)
+	// uncalculated is the text of a formula that begins with a cell, a function or text: =A2, =LEFT(A2,6).
+	uncalculated = regexp.MustCompile(`^=(\$?[A-Z]{1,3}\$?[0-9]+($|[^0-9A-Za-z])|[A-Za-z.]+\(|")`)
 	// decimal is a number that a program has read as one with a fraction: 867530012345678.0.
 	decimal = regexp.MustCompile(`^[0-9]{3,}\.0$`)
 	// nothing is how databases and programs write an empty value.
@@ -50,7 +54,9 @@ var (
 // spoilt says what an earlier program did to a cell, "" for nothing. It is not for text that a formula keeps.
 func spoilt(column, value string) string {
 	switch {
-	case shortened.MatchString(value):
+	case uncalculated.MatchString(value):
+		return "the formula was never calculated; open the file in a spreadsheet and save it"
+	case shortened.MatchString(value), scientific.MatchString(value):
 		return "a spreadsheet has shortened this number; format the column as text and enter it again"
 	case decimal.MatchString(value):
 		return "a program has made a decimal of this number, and may have cut zeros at its beginning; export the column as text"

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"path"
 	"slices"
 	"strings"
@@ -26,6 +27,33 @@ type workbook struct {
 	file    *excelize.File
 	archive *zip.Reader
 	limit   int64
+	// stale says that the writer left formulas for a spreadsheet to calculate. Such programs store 0 as their result.
+	stale bool
+}
+
+// isGeneral reports whether a style has no number format.
+func (b *workbook) isGeneral(style int) bool {
+	s, err := b.file.GetStyle(style)
+	return style == 0 || err == nil && s.NumFmt == 0 && s.CustomNumFmt == nil ||
+		err == nil && s.CustomNumFmt != nil && strings.EqualFold(*s.CustomNumFmt, "General")
+}
+
+// readStale reads the calculation properties. The library cannot tell a false attribute from a missing one.
+func (b *workbook) readStale() (bool, error) {
+	text, err := fs.ReadFile(b.archive, "xl/workbook.xml")
+	if err != nil {
+		return false, err
+	}
+	var book struct {
+		Calc struct {
+			OnLoad    bool `xml:"fullCalcOnLoad,attr"`
+			OnSave    bool `xml:"calcOnSave,attr"`
+			Completed bool `xml:"calcCompleted,attr"`
+		} `xml:"calcPr"`
+	}
+	book.Calc.OnSave, book.Calc.Completed = true, true // the defaults of ECMA-376
+	err = xml.Unmarshal(text, &book)
+	return book.Calc.OnLoad || !book.Calc.OnSave || !book.Calc.Completed, err
 }
 
 // openWorkbook turns one sheet into CSV with a line for each row, so that every check of a table applies to it.
@@ -52,6 +80,7 @@ func (l *List) openWorkbook() error {
 		return fmt.Errorf("sheet %s: %w", quote(name), err)
 	}
 	l.Form = Form{Format: XLSX, Header: l.header.line, Sheet: name}
+	l.numericRows = s.numeric[l.header.keyColumn()+1]
 	if s.firstHidden > 0 {
 		l.addNote(s.firstHidden, name, "the sheet has rows that are hidden or filtered out; they are read too")
 	}
@@ -80,6 +109,9 @@ func loadWorkbook(in io.Reader, limit int64) (*workbook, error) {
 	}
 	if !slices.ContainsFunc(b.archive.File, func(f *zip.File) bool { return f.Name == "xl/workbook.xml" }) {
 		return nil, errors.New("this ZIP archive is not an .xlsx workbook; unpack it, or save the table as .xlsx or CSV")
+	}
+	if b.stale, err = b.readStale(); err != nil {
+		return nil, fmt.Errorf("the workbook is damaged: %w", err)
 	}
 	// With equal limits the library writes no temporary files.
 	limits := excelize.Options{UnzipSizeLimit: limit, UnzipXMLSizeLimit: limit}

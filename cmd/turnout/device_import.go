@@ -56,7 +56,7 @@ Import also reads .xlsx workbooks, JSON arrays, and the lists of AWS IoT, Azure 
 which column has the device keys, the error lists the candidates for --key-column.
 
 Encoding and separator are detected. Titles above the header, empty rows and spaces around values are ignored; a key in
-double quotes keeps its spaces. The whole file is checked first: if a column, cluster or node is unknown, a value is
+double quotes keeps its spaces. The whole file is checked first: if a column is mistyped, a cluster or node is unknown, a value is
 impossible or two rows contradict each other, nothing is written. --dry-run has the exit code of the real run.
 
 The gateway commits the lines in batches. If it loses its leader meanwhile, the error names the last committed line. Importing the same lines again is safe.`,
@@ -71,7 +71,7 @@ The gateway commits the lines in batches. If it loses its leader meanwhile, the 
 	cluster := c.Flags().String("cluster", "", "assign the rows that name no cluster to this `CLUSTER`")
 	registerClusterFlag(a, c)
 	c.Flags().BoolVar(&dry, "dry-run", false, "write nothing, and show what would change")
-	c.Flags().BoolVar(&skip, "skip-rejected", false, "write the other rows although some are rejected, and ignore unknown columns")
+	c.Flags().BoolVar(&skip, "skip-rejected", false, "write the other rows although some are rejected, and ignore mistyped columns")
 	w := addWriteFlags(c)
 	c.PreRun = func(*cobra.Command, []string) { a.conn.consistent = true } // a cluster may have been added a moment ago
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
@@ -113,6 +113,7 @@ The gateway commits the lines in batches. If it loses its leader meanwhile, the 
 			progress := &progressReader{from: lines, report: func(n int) { fmt.Fprintf(a.stderr, "turnout: device import: %d lines sent\n", n) }}
 			res, err = cl.ImportDevicesWith(ctx, progress, client.ImportOptions{SkipRejected: skip}, w.options())
 		}
+		a.printListWarnings(res.Warnings)
 		a.printProblems(res.Problems, res.MoreProblems)
 		if err != nil && res.Rejected > 0 && !skip {
 			return listRefused(res.Rejected)
@@ -120,7 +121,7 @@ The gateway commits the lines in batches. If it loses its leader meanwhile, the 
 		if err = errors.Join(lines.Err(), err); err != nil {
 			return importError(err)
 		}
-		res.Encoding, res.Warnings = list.Form.Encoding, report.Warnings
+		res.Encoding, res.Warnings = list.Form.Encoding, append(report.Warnings, res.Warnings...)
 		res.Rejected += report.Rejected
 		res.Problems = append(report.Problems, res.Problems...)
 		res.MoreProblems += report.More
@@ -186,10 +187,14 @@ func (a *app) openList(name string, o devicelist.Options) (*devicelist.List, *de
 		done()
 		return nil, nil, nil, err
 	}
-	for _, w := range report.Warnings {
+	a.printListWarnings(report.Warnings)
+	return list, report, done, nil
+}
+
+func (a *app) printListWarnings(warnings []client.ListProblem) {
+	for _, w := range warnings {
 		fmt.Fprintf(a.stderr, "warning: line %d, %+q: %s\n", w.Line, w.Value, w.Message)
 	}
-	return list, report, done, nil
 }
 
 // openSeekable opens a file, or a copy of it if it can be read only once.

@@ -64,10 +64,17 @@ func (s *selection) run(ctx context.Context, a *app, cl *client.Client, change c
 		defer keys.close()
 		devices = keys.eachDevice
 	}
+	warned := false
 	send := func(request func(io.Reader) (client.ImportResult, error)) (client.ImportResult, error) {
 		lines := newChangeLines(devices, change)
 		defer lines.stop()
 		res, err := request(lines)
+		if !warned { // a preview and the real run have the same warnings
+			for _, w := range res.Warnings {
+				fmt.Fprintf(a.stderr, "warning: %+q: %s\n", w.Value, w.Message)
+			}
+			warned = true
+		}
 		switch {
 		case lines.err != nil && !errors.Is(lines.err, io.EOF):
 			return res, lines.err
@@ -121,7 +128,7 @@ func (a *app) openKeys(ctx context.Context, cl *client.Client, file string, form
 		a.printProblems(report.Problems, report.More)
 		return nil, fmt.Errorf("problems in the list: %d; nothing was changed", len(report.Problems)+report.More)
 	}
-	if line := list.Form.Header; line > 1 || len(report.Problems) > 0 { // only unknown columns are left
+	if line := list.Form.Header; line > 1 || len(report.Problems) > 0 { // only columns that are there twice are left
 		fmt.Fprintf(a.stderr, "warning: only the column key below line %d is read; the rest of the file is ignored\n", line)
 	}
 	return &keyFile{list, report.Devices, done}, nil

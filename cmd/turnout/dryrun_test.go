@@ -24,7 +24,12 @@ func TestDryRunHasVerdictOfRealRun(t *testing.T) {
 		code           int
 		says           string
 	}{
-		{"device import -", "key,colour\npump-2,red\n", exitError, "column is not known"},
+		{"device import -", "key,clustr\npump-2,west\n", exitError, "column is not known"},
+		{"device import -", "key,colour\npump-1,red\n", exitOK, `"colour" is ignored`},
+		{"device import -", "key,cluster\nPump-1,west\n", exitOK, `"pump-1" only in letter case`},
+		{"device block --file -", "key\nPUMP-1\n", exitOK, "only in letter case"},
+		{"device import -", "key,cluster\nPUMP-1,west\n", exitOK, "still be refused: it stays blocked"},
+		{"device import -", "key\nlost-1\nlost-2\n", exitOK, "name a cluster for it (2 such devices)"},
 		{"device import -", "key,cluster,pin\npump-2,west,\npump-3,west,w9\n", exitError, "line 3, column pin"},
 		{"device import - -o json", "key,pin_strict\npump-2,true\n", exitError, "needs a pin"},
 		{"device import - --skip-rejected", "key,cluster,pin\npump-2,west,\npump-3,west,w9\n", exitOK, "1 rejected"},

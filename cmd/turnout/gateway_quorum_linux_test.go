@@ -15,6 +15,15 @@ import (
 
 // openTerminal returns a pseudo-terminal on which somebody has typed a line.
 func openTerminal(t *testing.T, typed string) *os.File {
+	keyboard, terminal := openPseudoTerminal(t)
+	if _, err := fmt.Fprintln(keyboard, typed); err != nil {
+		t.Fatal(err)
+	}
+	return terminal
+}
+
+// openPseudoTerminal returns the person's side of a pseudo-terminal, and the program's.
+func openPseudoTerminal(t *testing.T) (keyboard, terminal *os.File) {
 	must := func(err error) {
 		if err != nil {
 			t.Fatal(err)
@@ -25,12 +34,10 @@ func openTerminal(t *testing.T, typed string) *os.File {
 	must(unix.IoctlSetPointerInt(int(keyboard.Fd()), unix.TIOCSPTLCK, 0))
 	n, err := unix.IoctlGetInt(int(keyboard.Fd()), unix.TIOCGPTN)
 	must(err)
-	terminal, err := os.OpenFile(fmt.Sprint("/dev/pts/", n), os.O_RDWR|unix.O_NOCTTY, 0)
+	terminal, err = os.OpenFile(fmt.Sprint("/dev/pts/", n), os.O_RDWR|unix.O_NOCTTY, 0)
 	must(err)
 	t.Cleanup(func() { _, _ = terminal.Close(), keyboard.Close() })
-	_, err = fmt.Fprintln(keyboard, typed)
-	must(err)
-	return terminal
+	return keyboard, terminal
 }
 
 func TestDrainGuardsQuorum(t *testing.T) {

@@ -307,7 +307,7 @@ func TestVerbs(t *testing.T) {
 		{"device_import_csv_columns", "device import -", "key,blocked\na,true,more\n", map[string][]answer{
 			"POST /v1/devices:import": ok(client.ImportResult{}),
 		}},
-		{"device_import_csv_header", "device import -", "key,secret\n", nil},
+		{"device_import_csv_header", "device import -", "key,clustr\n", nil},
 		{"device_import_csv_no_key", "device import -", "cluster,pin\n", nil},
 		{"device_import_stopped", "device import -", "{\"key\":\"a\"}\n{\"key\":\"b\",\"cluster\":\"gone\"}\n", map[string][]answer{
 			"POST /v1/devices:import": refused(422, client.Problem{Code: client.CodeInvalid, Detail: "a line is not acceptable",

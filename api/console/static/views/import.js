@@ -5,6 +5,11 @@ import { form } from '../form.js'
 import { bytes, count, number } from '../format.js'
 import { facts, head, notice, problem, section, status, table } from '../ui.js'
 
+/** @param {{line: number, value?: string, message: string}[]} [warnings] */
+function listWarnings(warnings = []) {
+  return warnings.map(w => h('p', status('warn', `Line ${number(w.line)}, “${w.value}”: ${w.message}`)))
+}
+
 export async function open(page) {
   const input = h('input', { type: 'file', id: 'file', class: 'hidden', accept: '.csv,.tsv,.xlsx,.txt,.ndjson,.jsonl,.json', onchange: () => take(input.files[0]) })
   const drop = h('div', { class: 'drop', ondragover: e => { e.preventDefault(); drop.classList.add('over') }, ondragleave: () => drop.classList.remove('over'),
@@ -46,7 +51,7 @@ export async function open(page) {
       if (outdated()) return
       if (query.dry_run) preview(file, done)
       else {
-        replace(result, h('p', status('ok', `${count(done.accepted, 'line')} imported`)))
+        replace(result, h('p', status('ok', `${count(done.accepted, 'line')} imported`)), listWarnings(done.warnings))
         notice('The import is complete')
       }
     } catch (error) {
@@ -63,7 +68,7 @@ export async function open(page) {
     const useful = (effect.new || 0) + (effect.moved || 0) + (effect.changed || 0)
     replace(result, section(file.name,
       wrong ? h('p', status('warn', `${count(wrong, 'problem')} in the list`)) : null,
-      (found.warnings || []).map(w => h('p', status('warn', `Line ${number(w.line)}, “${w.value}”: ${w.message}`))),
+      listWarnings(found.warnings),
       facts([['New devices', number(effect.new || 0)], ['To another cluster', number(effect.moved || 0)], ['Other changes', number(effect.changed || 0)], ['As they are', number(effect.unchanged || 0)],
         ['Rows left out', found.rejected ? number(found.rejected) : null], ['Encoding', found.encoding]]),
       wrong ? table('Problems', [{ name: 'Line', cell: p => number(p.line) }, { name: 'Column', cell: p => p.column || '–' }, { name: 'Value', kind: 'text', cell: p => p.value || '–' }, { name: 'Problem', kind: 'text', cell: p => p.message }], found.problems) : null,
