@@ -50,7 +50,7 @@ func (f *Fleet) BeginHandOver(l *transit.Link) {
 	f.history.BeginHandOver(l)
 	transit.Offer(l, callIdentity, func() identity { return identity{f.epoch, f.events.exportState(false)} })
 	transit.Offer(l, callRing, func() savedRing { return f.events.exportState(true) })
-	transit.Offer(l, callLog, f.entrance.Connections().ListSessionEntries)
+	transit.Offer(l, callLog, f.entrance.Connections().ListEntries)
 	f.handOver.Store(l)
 }
 

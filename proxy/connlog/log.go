@@ -172,6 +172,7 @@ func (d *device) add(e *Entry, k *kind) (isNew bool) {
 		d.bytes -= d.entries[i].size()
 		if !isNew {
 			r.inheritMarks(&d.entries[i])
+			r.inherited = d.entries[i].inherited
 		}
 		copy(d.entries[i:], d.entries[i+1:])
 		d.entries[len(d.entries)-1] = r

@@ -16,6 +16,7 @@ type record struct {
 	first, last, begun            int64   // first and last are Unix times in nanoseconds
 	count                         uint32
 	port                          uint16
+	inherited                     uint16 // the part of count that Log.AddInherited has added
 }
 
 // kind is what many entries have in common. They share it.

@@ -240,5 +240,5 @@ func (p *Prepared) logSessions() {
 			entries[i].Cluster, entries[i].Node = string(c.Name), string(node.Name)
 		}
 	}
-	g.Log.AddAll(entries)
+	g.Log.AddInherited(entries)
 }
