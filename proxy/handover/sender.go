@@ -59,7 +59,7 @@ func (s *Sender) Result() Survey { return Survey{s.result.Movable, maps.Clone(s.
 // Offer returns the argument of NewReceiver.
 func (s *Sender) Offer() []byte {
 	table := s.gateway.Sessions
-	return encodeMessage(offer{table.IDLimit(), table.Clock.Next(), uint32(s.forecast.Movable)})
+	return encodeMessage(offer{table.IDLimit(), table.Clock.Next(), uint32(s.forecast.countCandidates())})
 }
 
 // Freeze returns the next batch, or io.EOF when nothing more can move. The gateway must have stopped accepting. Freeze

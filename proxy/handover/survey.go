@@ -46,6 +46,9 @@ type Survey struct {
 	Staying map[Reason]int
 }
 
+// countCandidates returns how many sessions move at most. A session moves if its carry finishes in time.
+func (s Survey) countCandidates() int { return s.Movable + s.Staying[Carrying] }
+
 // selector decides which sessions a successor gets.
 type selector struct {
 	*Gateway
@@ -70,20 +73,27 @@ func surveySessions(g *Gateway, encoded []byte) (*selector, Survey, error) {
 		sel.kept = append(sel.kept, slices.Contains(t.Listeners, l))
 	}
 	survey := sel.countSessions()
-	if need := 2 * survey.Movable; need > t.Descriptors {
+	if need := 2 * survey.countCandidates(); need > t.Descriptors {
 		return nil, survey, fmt.Errorf("%d sessions need %d file descriptors, and the limit of the new process leaves %d",
-			survey.Movable, need, t.Descriptors)
+			survey.countCandidates(), need, t.Descriptors)
 	}
 	return sel, survey, nil
 }
 
-// countSessions expects carries and endings to finish, because a Sender waits for them.
+// countSessions expects endings to finish, because a Sender waits for them. A carry may outlast that wait.
 func (sel *selector) countSessions() Survey {
 	survey, p := Survey{Staying: map[Reason]int{}}, newPass(sel.Sessions, session.ScanBatch)
 	for group := p.nextGroup(); len(group) > 0; group = p.nextGroup() {
 		runOn(group[0].Loop(), func() {
 			for _, s := range group {
-				if r := sel.findObstacle(s); r == "" || r == Carrying {
+				if _, upstream := s.Conns(); sel.findObstacle(s) == Carrying {
+					upstream.Wake() // a finished carry leaves at its next read
+				}
+			}
+		})
+		runOn(group[0].Loop(), func() {
+			for _, s := range group {
+				if r := sel.findObstacle(s); r == "" {
 					survey.Movable++
 				} else if r != Ending {
 					survey.Staying[r]++
