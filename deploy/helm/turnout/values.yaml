@@ -3,6 +3,9 @@
 # 1, or 3 and more. The first three vote; the others serve devices all the same.
 replicas: 3
 
+# true lets `helm upgrade` go on while a gateway is not ready. Kubernetes may then stop a second one, which loses the quorum.
+updateWhileDegraded: false
+
 # The zone of each pod, by its number: [eu-1a, eu-1b, eu-1c]. Empty: the zone of its node, from Kubernetes 1.35 on.
 zones: []
 

@@ -1,4 +1,11 @@
 {{- $name := include "turnout.name" . }}
+{{- /* With the policy Parallel, Kubernetes deletes the pod with the highest number even while another one is down. */}}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $ready := int ($installed.status).readyReplicas }}
+{{- $wanted := min (int ($installed.spec).replicas) (int .Values.replicas) }}
+{{- if and (gt $ready 0) (lt $ready $wanted) (not .Values.updateWhileDegraded) }}
+{{- fail (printf "only %d of %d gateways are ready, and an update could stop another one and lose the quorum. Repair them first, or set updateWhileDegraded=true if this update is the repair" $ready $wanted) }}
+{{- end }}
 {{- $backupMount := include "turnout.backupMount" . }}
 {{- $backupClaim := and $backupMount (.Values.backup).existingClaim }}
 # The gateways. The first three found the cluster and vote; every further replica serves devices all the same, and takes a vote when one is free.
