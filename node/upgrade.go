@@ -151,9 +151,15 @@ func (n *Node) Retire(ctx context.Context) error {
 			}
 		}
 	})
+	if next.APIMoved {
+		waitFor(ctx, movedAPIShare)
+	}
 	waitFor(ctx, lastRequestsShare)
 	return n.closeParts(ctx)
 }
 
 // lastRequestsShare lets requests arrive on connections that the admin API has accepted. Its Close would drop them.
 const lastRequestsShare = 200 * time.Millisecond
+
+// movedAPIShare lets clients that wait at the old api.address fetch the outcome of the upgrade.
+const movedAPIShare = 2 * time.Second

@@ -83,7 +83,9 @@ func (o *outgoing) handOver(ctx context.Context) error {
 	if err := o.next.Serve(sender.Offer()); err != nil {
 		return err
 	}
-	n.upgrader.apiGate.Pause() // only now, so that a load balancer always gets an answer
+	if !o.next.APIMoved { // otherwise only this process can tell clients at the old address the outcome
+		n.upgrader.apiGate.Pause() // only now, so that a load balancer always gets an answer
+	}
 	n.api.SetKeepAlives(false)
 
 	o.logPhase("sessions")

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"syscall"
 	"time"
 )
 
@@ -55,6 +56,9 @@ var ErrUpgradeUnknown = errors.New("the outcome of the upgrade is unknown")
 // upgradePoll is the time between two requests of AwaitUpgrade.
 const upgradePoll = 100 * time.Millisecond
 
+// closedPortWait is how long AwaitUpgrade retries a closed port. An upgrade closes none that stays configured.
+const closedPortWait = 3 * time.Second
+
 // AwaitUpgrade waits until an attempt is done or has failed, and returns it. A gateway may not answer while it changes
 // its process, so AwaitUpgrade retries until it has had no answer for maxSilence. Every error wraps ErrUpgradeUnknown.
 func (c *Client) AwaitUpgrade(ctx context.Context, gateway, attempt string, maxSilence time.Duration) (Upgrade, error) {
@@ -64,6 +68,8 @@ func (c *Client) AwaitUpgrade(ctx context.Context, gateway, attempt string, maxS
 		u, err := c.LastUpgrade(ctx, gateway)
 		var p *Problem
 		switch {
+		case errors.Is(err, syscall.ECONNREFUSED) && time.Since(answered) >= closedPortWait:
+			return Upgrade{}, fmt.Errorf("%w: the gateway has stopped or has a new api.address: %w", ErrUpgradeUnknown, err)
 		case err != nil:
 			if errors.As(err, &p) && p.Code == CodeUnauthorized || time.Since(answered) >= maxSilence {
 				return Upgrade{}, fmt.Errorf("%w: %w", ErrUpgradeUnknown, err)

@@ -171,7 +171,11 @@ func (p *Predecessor) answerRequest(ctx context.Context) error {
 	default:
 		err = p.runStep(m)
 	}
-	_ = p.channel.writeReply(nil, err) // only a failed read proves that the old process is gone
+	var reply []byte
+	if m.name == askServe && err == nil && p.sockets.isUnused("api") {
+		reply = []byte(apiMoved)
+	}
+	_ = p.channel.writeReply(reply, err) // only a failed read proves that the old process is gone
 	return nil
 }
 

@@ -53,6 +53,7 @@ func NewProcess(args, environ []string) *Process {
 		p.program = findProgram(args[0])
 		p.args = slices.DeleteFunc(slices.Clone(args[1:]), func(arg string) bool { return arg == "--"+Flag || arg == "--" })
 		p.supervisor.notifySocket, p.supervisor.watchesPID = p.lookUpVariable("NOTIFY_SOCKET"), p.isWatched()
+		p.supervisor.indirect = p.supervisor.notifySocket != "" && !p.isStartedBySystemd()
 	}
 	return p
 }

@@ -50,6 +50,9 @@ type welcome struct {
 	PID     int    `json:"pid"`
 }
 
+// apiMoved is the reply to askServe if the successor does not use the old socket of the admin API.
+const apiMoved = "api-moved"
+
 // Gateway describes the running gateway to its successor.
 type Gateway struct {
 	DataDir  string `json:"data_dir"`

@@ -153,6 +153,13 @@ func (s *Sockets) copySockets() (list []message, err error) {
 	return list, nil
 }
 
+// isUnused reports whether an inherited socket with this name has no server in this process.
+func (s *Sockets) isUnused(name string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.list, func(kept *socket) bool { return kept.Name == name && !kept.used })
+}
+
 // closeUnused closes the inherited sockets that the configuration no longer has.
 func (s *Sockets) closeUnused() {
 	s.mu.Lock()

@@ -88,7 +88,10 @@ func TestSystemdLearnsTheMainProcess(t *testing.T) {
 			}
 		}
 	}
-	g := newGateway(t).start(1, "NOTIFY_SOCKET="+systemd.LocalAddr().String(), "SUPERVISOR_ENABLED=1")
+	g := newGateway(t)
+	g.first.Args = append([]string{"sh", "-c", `SYSTEMD_EXEC_PID=$$ exec "$@"`, "sh"}, g.first.Args...) // as systemd does
+	g.first.Path = "/bin/sh"
+	g.start(1, "NOTIFY_SOCKET="+systemd.LocalAddr().String(), "SUPERVISOR_ENABLED=1")
 	expect("READY=1\nSTATUS=serving")
 	for range 2 {
 		g.beginUpgrade()
@@ -99,6 +102,35 @@ func TestSystemdLearnsTheMainProcess(t *testing.T) {
 	g.installProgram("missing")
 	g.beginUpgrade()
 	expect(" running", " failed: start the new program")
+}
+
+func TestInheritedNotifySocketKeepsThePID(t *testing.T) {
+	t.Parallel()
+	for _, variable := range []string{"SYSTEMD_EXEC_PID=1", "SUPERVISOR_ENABLED=1"} {
+		t.Run(variable, func(t *testing.T) {
+			t.Parallel()
+			systemd := must(net.ListenPacket("unixgram", "@turnout-test-"+newID()))
+			defer systemd.Close()
+			g := newGateway(t).start(1, "NOTIFY_SOCKET="+systemd.LocalAddr().String(), variable)
+			for range 2 {
+				g.upgradeWell()
+				g.awaitProcesses(2)
+			}
+			check(unix.Kill(g.first.Process.Pid, unix.SIGTERM))
+			g.checkDrained()
+		})
+	}
+}
+
+func TestCommandOutlivesAPIAddress(t *testing.T) {
+	t.Parallel()
+	g := newGateway(t).start(1)
+	g.checkWrites()
+	g.writeFile("config", strings.Replace(anyPorts, "127.0.0.1", "127.0.0.2", 1)+
+		`listeners: [{name: mqtt, address: "127.0.0.1:0"}]`)
+	if out, err := g.runCommand("gateway", "upgrade", "gw"); err != nil || !strings.Contains(out, "sessions kept: 1") {
+		t.Errorf("%s, %v", out, err)
+	}
 }
 
 func TestFirstProcessKeepsThePID(t *testing.T) {

@@ -24,6 +24,8 @@ type Successor struct {
 	PID     int
 	Release string
 	Terms   []byte // what Steps.Check returned
+	// APIMoved is set by Serve if the successor's admin API has another address.
+	APIMoved bool
 
 	timeout     time.Duration
 	child       *os.Process
@@ -168,7 +170,11 @@ func (s *Successor) Load(ctx context.Context, release func(parts net.Conn) (stat
 // The following requests have no context: once the successor may have sessions, only its failure ends the upgrade.
 
 // Serve runs Steps.Serve.
-func (s *Successor) Serve(offer []byte) error { return s.sendData(askServe, offer) }
+func (s *Successor) Serve(offer []byte) error {
+	reply, err := s.request(context.Background(), message{name: askServe, data: offer})
+	s.APIMoved = string(reply) == apiMoved
+	return err
+}
 
 // OfferBatch runs Steps.Prepare. The sessions still belong to the caller, whatever the outcome.
 func (s *Successor) OfferBatch(state []byte, files []int) error {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -18,17 +19,30 @@ type supervisor struct {
 	notifySocket string      // of systemd; may be empty
 	notified     atomic.Bool // the last message to it was sent
 	watchesPID   bool
+	indirect     bool    // notifySocket was inherited from another process, which systemd watches instead of this one
 	parent       channel // to the first process, if that has stayed
 }
 
 // isWatched guesses whether the exit of this process would end a container, a service or a job in a terminal.
 func (p *Process) isWatched() bool {
-	parent, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", os.Getppid()))
 	known := []string{"systemd", "runsv", "s6-supervise", "supervise", "supervise-daemo", "tini", "dumb-init", "sudo"}
 	foreground, err := unix.IoctlGetInt(unix.Stdin, unix.TIOCGPGRP)
-	return os.Getppid() == 1 || slices.Contains(known, strings.TrimSpace(string(parent))) ||
+	return os.Getppid() == 1 || slices.Contains(known, readParentName()) ||
 		p.lookUpVariable("SUPERVISOR_ENABLED") != "" || p.lookUpVariable("IN_TURNOUT_IMAGE") != "" ||
 		err == nil && foreground == os.Getpid()
+}
+
+func readParentName() string {
+	name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", os.Getppid()))
+	return strings.TrimSpace(string(name))
+}
+
+// isStartedBySystemd reports whether no supervisor or script runs between systemd and this process.
+func (p *Process) isStartedBySystemd() bool {
+	if pid := p.lookUpVariable("SYSTEMD_EXEC_PID"); pid != "" { // since systemd 248
+		return pid == strconv.Itoa(os.Getpid())
+	}
+	return readParentName() == "systemd"
 }
 
 // mustKeepPID reports whether this process has to stay as the parent of its successors.
@@ -40,7 +54,7 @@ func (p *Process) mustKeepPID(c Config) bool {
 	case c.KeepPID == "true" || os.Getpid() == 1:
 		return true
 	}
-	return p.Predecessor == nil && s.watchesPID && !s.notified.Load()
+	return p.Predecessor == nil && (s.indirect || s.watchesPID && !s.notified.Load())
 }
 
 // ReportServing tells systemd that the gateway has started. Packages read the status to see that it can be upgraded.
