@@ -13,6 +13,8 @@ COMPARE  ?= full
 CHAOSTIME ?= 2h
 HELM_VERSION = v4.3.2
 HELM = build/helm-$(HELM_VERSION)
+# Released commits from which test/integration/upgrading upgrades.
+RELEASED = ec9f4cc 71954ad
 KUBERNETES ?= deploy/kubernetes
 PREFIX   ?= /usr/local
 DESTDIR  ?=
@@ -87,7 +89,7 @@ race: ## the same tests with the race detector (needs a C compiler)
 
 # It builds packages for this machine alone.
 test-integration: TARGETS = linux/$(shell $(GO) env GOARCH)
-test-integration: build release $(HELM) ## real processes: three gateways behind HAProxy before mosquitto, and other people's clients (.ci/run names the packages)
+test-integration: build release $(HELM) $(RELEASED:%=build/turnout-%) ## real processes: three gateways behind HAProxy before mosquitto, and other people's clients (.ci/run names the packages)
 	$(GO) test -tags integration -count=1 -timeout 20m ./test/integration/... ./test/harness/... ./test/chaos/stand ./proxy/listenertls
 	$(GO) test $(APART) -tags integration -count=1 -timeout 20m ./node/upgrade ./proxy/tlsrecord
 	$(call in-modules,test/deploy test/console,$(GO) test -tags integration -count=1 -timeout 20m ./...)
@@ -159,6 +161,13 @@ chaos: image image-test ## docker containers under a seeded schedule of faults, 
 
 chaos-long: image image-test ## the same for hours, CHAOSTIME=2h, and with builds that are broken on purpose, each of which has to be noticed
 	$(CHAOSTEST) ./test/chaos $(CHAOSIMAGES) -duration $(CHAOSTIME) $(CHAOSFLAGS)
+
+# A released commit is built from the Git history once, and kept in build/.
+$(RELEASED:%=build/turnout-%): build/turnout-%:
+	rm -rf $@.src && mkdir -p $@.src
+	git archive --output $@.src/source.tar $* && tar -xf $@.src/source.tar -C $@.src
+	CGO_ENABLED=0 $(GO) build -C $@.src -trimpath -buildvcs=false -ldflags '-s -w -X main.release=$*' -o '$(CURDIR)/$@' ./cmd/turnout
+	rm -rf $@.src
 
 # Helm is built from its Go module once and kept in build/, so that go.mod stays free of it. Most of it is generated code of Kubernetes,
 # which compiles a quarter faster without optimization.

@@ -4,7 +4,6 @@ package upgrading
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -75,16 +74,30 @@ func (w *world) startGateway(i int, gossip []int, webhook, release string) *gate
 		values = append(values, loopback(port))
 	}
 	config := fmt.Appendf(nil, configTemplate, append(values, len(gossip))...)
-	if release != "" {
+	if release != "" && !canHandOver(release) {
 		config = regexp.MustCompile(`, hand_over: true|.*role: application.*|upgrade: .*`).ReplaceAll(config, nil)
 	}
 	w.must(os.WriteFile(base+".yaml", config, 0o600))
-	log, err := os.Create(base + ".log")
-	w.must(err)
-	defer log.Close()
 	w.install(g)
 	g.group = w.startGroup()
-	cmd := exec.Command(cmp.Or(release, g.program), "serve", "--config", base+".yaml")
+	if release != "" {
+		w.must(os.Remove(g.program))
+		w.must(os.Symlink(release, g.program))
+	}
+	w.startProcess(g)
+	var err error
+	g.api, err = client.New(client.Options{URL: g.url})
+	w.must(err)
+	return g
+}
+
+// startProcess starts the installed program with the gateway's configuration.
+func (w *world) startProcess(g *gateway) {
+	base := filepath.Join(w.dir, g.name)
+	log, err := os.OpenFile(base+".log", os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	w.must(err)
+	defer log.Close()
+	cmd := exec.Command(g.program, "serve", "--config", base+".yaml")
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Setpgid: true, Pgid: g.group}
 	w.must(cmd.Start())
 	g.firstPID = cmd.Process.Pid
@@ -95,9 +108,6 @@ func (w *world) startGateway(i int, gossip []int, webhook, release string) *gate
 			w.t.Logf("end of the log of %s:\n%s", g.name, text[max(0, len(text)-12000):])
 		}
 	})
-	g.api, err = client.New(client.Options{URL: g.url})
-	w.must(err)
-	return g
 }
 
 // startGroup returns a new process group, which kills itself if the test dies. Successors inherit no Pdeathsig.
