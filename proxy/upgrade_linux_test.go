@@ -322,10 +322,14 @@ func TestCarriedSessionIsHandedOver(t *testing.T) {
 	d := x.start().dialTo("tcp")
 	_, _ = d.Write(connectPacket("MQTT", 4, 0, nil, field("a")))
 	x.sessions(1)
+	forecast, err := x.gw.SurveySessions(HandOverTerms(x.cfg))
+	if err != nil || forecast.Movable != 0 || forecast.Staying[handover.Carrying] != 1 {
+		t.Errorf("the dry run promises a running carry: %v, %v", forecast, err)
+	}
 	x.start().expectWaiting()
 	close(ledger.gate)
 	x.finish()
-	_, err := io.ReadFull(d, make([]byte, len(accept3)))
+	_, err = io.ReadFull(d, make([]byte, len(accept3)))
 	x.check(err)
 	v := x.west.seen()[0]
 	for _, b := range []byte("\x82\x06\x00\x07\x00\x01t\x01") {
