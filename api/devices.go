@@ -216,7 +216,7 @@ func deviceJSON(topo *fsm.Topology, d fsm.Device) client.Device {
 		out.Enforce = &client.CloseOrder{Mode: d.Enforce.String(), PerSecond: d.Pace.PerSecond()}
 	}
 	for _, h := range d.Others.All() {
-		if c := topo.ClusterByID(h.Cluster); c != nil {
+		if c := topo.ClusterByID(h.Cluster); c != nil && h.Tenant.Known() {
 			home := client.TenantHome{Cluster: string(c.Name), Binding: NodeRef(c, h.Node)}
 			if r := topo.RuleOf(h.Tenant); r != nil {
 				home.Rule = string(r.Name)

@@ -40,7 +40,7 @@ func (a *API) deleteStoredSession(ctx context.Context, in *deleteStoredSessionIn
 		return nil, conflict("the device belongs to this cluster, so its session there was not deleted")
 	}
 	for _, other := range rec.Others.All() {
-		if other.Cluster == left.ID {
+		if other.Cluster == left.ID && other.Tenant.Known() {
 			return nil, conflict("another tenant's device with this key belongs to this cluster, so nothing was deleted")
 		}
 	}

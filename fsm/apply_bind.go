@@ -40,8 +40,10 @@ func (x *bindBatch) applyBinding(b *Binding, tenant Tenant, hash uint64) {
 	l := x.tables.devices.locate(hash, b.Key)
 	r, d := l.row, l.row.device(b.Key)
 	at := x.topo.findHome(&d, tenant)
+	reclaimed := false // the device of an unclaimed home has turned up
 	if at == firstHome {
 		x.bindRow(&r, b, tenant, l.at < 0)
+		x.topo.keepUnclaimedHome(&l.row, &r)
 	} else if _, full := x.topo.Narrow(&d, tenant); full {
 		x.res.Full++
 	} else {
@@ -50,12 +52,18 @@ func (x *bindBatch) applyBinding(b *Binding, tenant Tenant, hash uint64) {
 		if x.bindRow(&own, b, tenant, d.Cluster == 0); own != before {
 			r.others = r.others.with(at, TenantHome{own.tenant, own.cluster, own.binding})
 			r.setSeen(x.topo.Day) // and no new version: the device that operators mean has not changed
+			reclaimed = at < l.row.others.Len() && !l.row.others.at(at).Tenant.Known()
 		}
 	}
 	if r != l.row {
 		x.topo.keepSessions(&l.row, &r, 0)
 		if at == firstHome && x.topo.hasForeignSession(&l.row, tenant) {
 			r.sessions = r.sessions.with(0, StoredSession{})
+		}
+		if reclaimed && r.isPlaced() {
+			x.tables.promoteHome(&r, at, x.index)
+		} else if split, found := x.topo.findSplitHome(&r); found {
+			x.tables.promoteHome(&r, split, x.index)
 		}
 		x.tables.devices.write(l, b.Key, r)
 	}

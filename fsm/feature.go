@@ -65,6 +65,9 @@ func (t *Tables) applyRaiseFeatures(index uint64, c *RaiseFeatures) Result {
 	if c.Level > topo.Features {
 		next := topo.edit(index)
 		next.Features = c.Level
+		if topo.Features < Level7 && c.Level >= Level7 {
+			t.healSplitRecords(next, index)
+		}
 		t.topo.Store(next)
 	}
 	return Result{}

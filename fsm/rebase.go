@@ -65,6 +65,7 @@ func (o Rebase) Copy(r io.Reader, w io.Writer) (SnapshotInfo, error) {
 		p.mergeSessions(o.Sessions.rows.Load())
 	}
 	p.devices.dropOrders()
+	p.healSplitRecords()
 	if err := p.write(w); err != nil {
 		return SnapshotInfo{}, fmt.Errorf("write snapshot: %w", err)
 	}

@@ -11,7 +11,7 @@ const MaxOtherHomes = 16
 
 // TenantHome is where the device of one tenant is recorded.
 type TenantHome struct {
-	Tenant  Tenant
+	Tenant  Tenant    // unknown for an unclaimed home: see tenant_unclaimed.go
 	Cluster ClusterID // may have been removed
 	Node    NodeID
 }
@@ -62,6 +62,9 @@ func (t *Topology) findHome(d *Device, tenant Tenant) int {
 	if d.Others == "" && (fixed || d.Cluster == 0 || d.Tenant.RuleHash() == tenant.RuleHash()) {
 		return firstHome
 	}
+	if d.Others == "" && !d.Tenant.Known() && t.Features >= Level7 {
+		return firstHome // see tenant_unclaimed.go
+	}
 	at, best := d.Others.Len(), 0
 	if d.Cluster != 0 {
 		best = t.rateHome(TenantHome{d.Tenant, d.Cluster, d.Binding}, tenant)
@@ -73,7 +76,7 @@ func (t *Topology) findHome(d *Device, tenant Tenant) int {
 		at = firstHome
 	}
 	for i, h := range d.Others.All() {
-		if rating := t.rateHome(h, tenant); rating > best {
+		if rating := t.rateHome(h, tenant); rating > best && (!fixed || h.Tenant.Known()) {
 			at, best = i, rating
 		}
 	}
@@ -152,7 +155,8 @@ func (t *Topology) hasRoom(o OtherHomes, tenant Tenant) bool {
 // fitsTenants reports whether a row of a snapshot has tenants that bindings can have written.
 func (t *Topology) fitsTenants(r row) bool {
 	for _, h := range r.others.All() {
-		if !h.Tenant.Known() || h.Cluster == 0 || h.Cluster > t.lastCluster || h.Node > t.lastNode {
+		unclaimed := h.Tenant == Tenant{} && t.Features >= Level7
+		if !h.Tenant.Known() && !unclaimed || h.Cluster == 0 || h.Cluster > t.lastCluster || h.Node > t.lastNode {
 			return false
 		}
 	}

@@ -224,6 +224,7 @@ func (g *Gateway) Open(ctx context.Context) error {
 	g.background.Go(func() { g.ruleBinds.run(g.writing) })
 	g.background.Go(func() { g.seen.run(g.writing) })
 	g.background.Go(func() { g.seen.follow(g.ctx) })
+	g.background.Go(func() { g.keepFingerprints(g.ctx) })
 	g.background.Go(func() { g.evictions.Run(g.ctx) })
 	g.notes.writer.Go(g.keepConnectionLog)
 	g.background.Go(func() { g.steady.Run(g.ctx) })

@@ -220,7 +220,7 @@ func (s *session) selectLegs(places []fsm.Leg) (legs []*leg, _ outcome) {
 
 // deleteRetainedElsewhere removes the values that a device left at its former places. The caller holds s.mu.
 func (s *session) deleteRetainedElsewhere(key fsm.DeviceKey, m *message, except []*leg) {
-	if record, _ := s.srv.opts.Tables.Device(key); record.Others.Len() > 0 {
+	if record, _ := s.srv.opts.Tables.Device(key); record.Others.Shared() {
 		return // a value elsewhere may be that of another tenant
 	}
 	for _, l := range s.legs {

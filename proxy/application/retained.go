@@ -34,5 +34,5 @@ func (l *leg) isLeftBehind(p *packet.Publish) bool {
 		}
 	}
 	record, _ := tables.Device(key)
-	return record.Others.Len() == 0 // or the value may belong to another tenant
+	return !record.Others.Shared() // or the value may belong to another tenant
 }
