@@ -217,5 +217,10 @@ func TestClustersKeepTheirRing(t *testing.T) {
 	expect("", tuned)
 	g.must(t, &fsm.RemoveCluster{Name: "east"})
 	expect("", even)
+	g.must(t, &fsm.RaiseFeatures{Level: fsm.Level7})
+	expect("", even)
 	expect(`,"ring":{"partitions":8000}`, tuned)
+	g.must(t, &fsm.RemoveCluster{Name: "east"})
+	expect("", fsm.RingSpec{Algorithm: fsm.RingAlgorithm1, Partitions: 4093, Replication: 100, LoadPercent: 100})
+	expect(`,"ring":{"algorithm":2}`, even)
 }

@@ -186,7 +186,8 @@ func (o operator) makePutCluster() Command {
 		Credential: orZero(o, "env:KEY"), ManagementCA: orZero(o, "file:/ca.pem"),
 		PollSeconds: pick[uint32](g, 1, 3600), RemoveAfter: pick[uint32](g, 2, 1000), Port: 1883,
 		Addresses: map[NodeName]string{o.nodeName(): "10.0.0.1:1883"}, Weight: o.pickRate(),
-		Ring: pick(g, DefaultSpec().Ring, FeaturesThird.NewClusterRing(), FeaturesFourth.NewClusterRing()),
+		Ring: pick(g, DefaultSpec().Ring, FeaturesThird.NewClusterRing(), FeaturesFourth.NewClusterRing(),
+			Level7.NewClusterRing()),
 		Channel: ChannelSpec{
 			Credential: orZero(o, "env:CHANNEL"), Topic: "to/{key}", QoS: uint8(o.IntN(2)),
 			ExpirySeconds: o.pickRate(), MaxBytes: 1 << 20,

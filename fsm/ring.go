@@ -17,16 +17,25 @@ type RingSpec struct {
 	// Only for RingAlgorithm1.
 	Partitions  uint32 `cbor:"2,keyasint"` // at least 20 for each possible member
 	Replication uint32 `cbor:"3,keyasint"` // points of one member on the ring
-	LoadPercent uint32 `cbor:"4,keyasint"` // bound of a member's share of the mean, 110–200
+	LoadPercent uint32 `cbor:"4,keyasint"` // bound of a member's share of the mean, 100–200; below 110 it needs Level7
 }
 
-// NewClusterRing returns the most even ring that all gateways can compute at this level.
+// NewClusterRing returns the ring of a new cluster: an even one, as far as all gateways accept it at this level.
 func (f Features) NewClusterRing() RingSpec {
 	if f < FeaturesFourth {
 		return RingSpec{Algorithm: RingAlgorithm1, Partitions: 16381, Replication: 1000, LoadPercent: 110}
 	}
-	return RingSpec{Algorithm: RingAlgorithm2}
+	if f < Level7 {
+		return RingSpec{Algorithm: RingAlgorithm2}
+	}
+	return RingSpec{Algorithm: RingAlgorithm1, Partitions: 4093, Replication: 100, LoadPercent: 100}
 }
+
+// hasTightLoad reports whether the ring bounds the load of a node more tightly than releases before Level7 accept.
+func (r RingSpec) hasTightLoad() bool { return r.Algorithm == RingAlgorithm1 && r.LoadPercent < 110 }
+
+// Even reports whether the ring gives all nodes nearly the same share. A rebalance keeps such a ring.
+func (r RingSpec) Even() bool { return r.Algorithm == RingAlgorithm2 || r.hasTightLoad() }
 
 // WithEvenRing returns a copy of the cluster that uses RingAlgorithm2.
 func (c *Cluster) WithEvenRing() *Cluster {
@@ -54,8 +63,8 @@ func (r *RingSpec) validate() error {
 		return invalid("ring.partitions", "must be %d to 65536", 20*MaxClusterNodes)
 	case r.Replication < 1 || r.Replication > 1000:
 		return invalid("ring.replication", "must be 1 to 1000")
-	case r.LoadPercent < 110 || r.LoadPercent > 200:
-		return invalid("ring.load_percent", "must be 110 to 200")
+	case r.LoadPercent < 100 || r.LoadPercent > 200:
+		return invalid("ring.load_percent", "must be 100 to 200")
 	}
 	return nil
 }

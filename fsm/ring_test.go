@@ -21,7 +21,11 @@ func TestEvenRingNeedsItsLevel(t *testing.T) {
 			t.Errorf("at level %d a new cluster needs level %d: %v", level, FeaturesOf(put), err)
 		}
 	}
-	put.Spec.Standby = "east"
+	if FeaturesOf(put) != Level7 {
+		t.Errorf("older gateways would refuse the ring %+v", put.Spec.Ring)
+	}
+	goldenEntry(t, "entry-v1-tight-ring-PutCluster.hex", put)
+	put.Spec.Ring, put.Spec.Standby = FeaturesFourth.NewClusterRing(), "east"
 	for name, c := range map[string]Command{"even-cluster": put, "even-rebalance": rebalanceEvenly("west")} {
 		entry, err := Encode(c)
 		if err != nil || FeaturesOf(c) != FeaturesFourth {

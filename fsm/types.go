@@ -87,6 +87,9 @@ type ClusterSpec struct {
 
 // features returns the level that the spec belongs to.
 func (s *ClusterSpec) features() Features {
+	if s.Ring.hasTightLoad() {
+		return Level7
+	}
 	if s.Channel.features() == FeaturesFourth {
 		return FeaturesFourth
 	}

@@ -103,7 +103,7 @@ func TestValidateSpec(t *testing.T) {
 		{"many partitions", func(s *ClusterSpec) { s.Ring.Partitions = 65537 }, "ring.partitions"},
 		{"no replication", func(s *ClusterSpec) { s.Ring.Replication = 0 }, "ring.replication"},
 		{"much replication", func(s *ClusterSpec) { s.Ring.Replication = 1001 }, "ring.replication"},
-		{"low load", func(s *ClusterSpec) { s.Ring.LoadPercent = 109 }, "ring.load_percent"},
+		{"low load", func(s *ClusterSpec) { s.Ring.LoadPercent = 99 }, "ring.load_percent"},
 		{"high load", func(s *ClusterSpec) { s.Ring.LoadPercent = 201 }, "ring.load_percent"},
 
 		{"channel left out", func(s *ClusterSpec) { s.Channel = ChannelSpec{} }, ""},

@@ -56,7 +56,7 @@ type RingSpec struct {
 	Algorithm   *uint8  `json:"algorithm,omitempty" doc:"1: a ring of partitions with the three parameters below. 2: rendezvous hashing, which is even; its parameters are 0"`
 	Partitions  *uint32 `json:"partitions,omitempty" doc:"Partitions of the ring, 4000 to 65536"`
 	Replication *uint32 `json:"replication,omitempty" doc:"Points of one member on the ring, 1 to 1000"`
-	LoadPercent *uint32 `json:"load_percent,omitempty" doc:"Bound of a member's share, in percent of the mean, 110 to 200"`
+	LoadPercent *uint32 `json:"load_percent,omitempty" doc:"Bound of a member's share, in percent of the mean, 100 to 200"`
 }
 
 // ChannelSpec says how commands reach the devices of a cluster.

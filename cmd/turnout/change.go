@@ -112,7 +112,8 @@ var usualSettings = map[string]string{
 
 // isUsual reports whether a setting has its default. The default ring depends on when the cluster was added.
 func isUsual(name, value string) bool {
-	return value != "" && value == usualSettings[name] || name == "ring.algorithm" && value == "2"
+	return value != "" && value == usualSettings[name] || name == "ring.algorithm" && value == "2" ||
+		(name == "ring.replication" || name == "ring.load_percent") && value == "100"
 }
 
 // changedValues writes old and new values in one line.

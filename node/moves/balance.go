@@ -11,10 +11,12 @@ import (
 )
 
 // balance chooses the devices of a rebalance: those that leave a node with more than its share for one with less, where the hash ring has them. It takes
-// as many as needed and no more.
+// as many as needed and no more. It also takes the devices that are not at the node that their rule names.
 type balance struct {
 	owner func(fsm.DeviceKey) *fsm.Node
 	above map[fsm.NodeID]int // devices above the share of a node, below 0 if it lacks some; nodes that take no devices are not in it
+
+	taking map[fsm.NodeName]fsm.NodeID // the nodes that take devices
 }
 
 // newBalance counts the devices of each node. ruleOf returns the rule that keeps a device out of the rebalance, or nil.
@@ -25,14 +27,13 @@ func newBalance(
 	if err != nil {
 		return nil, fsm.NewError(fsm.CodeConflict, "from", "the hash ring of the cluster cannot be built")
 	}
-	b := &balance{owner: owner, above: map[fsm.NodeID]int{}}
+	b := &balance{owner: owner, above: map[fsm.NodeID]int{}, taking: map[fsm.NodeName]fsm.NodeID{}}
 	if c.Spec.NotSticky { // its devices follow the ring by themselves
 		return b, nil
 	}
-	taking := map[fsm.NodeName]fsm.NodeID{}
 	for _, n := range c.Nodes {
 		if n.Takes() {
-			b.above[n.ID], taking[n.Name] = 0, n.ID
+			b.above[n.ID], b.taking[n.Name] = 0, n.ID
 		}
 	}
 	total, held := 0, map[fsm.NodeID]int{}
@@ -42,7 +43,7 @@ func newBalance(
 			if rule.Cluster != c.Name {
 				return // it leaves the cluster when it connects again
 			}
-			at = cmp.Or(taking[rule.Node], at)
+			at = cmp.Or(b.taking[rule.Node], at)
 		}
 		if at == 0 { // such as one that is on its way
 			if n := owner(d.Key); n != nil {
@@ -75,10 +76,10 @@ func computeShare(devices, nodes int, held map[fsm.NodeID]int) int {
 	return devices / max(1, nodes)
 }
 
-// needsEvenRing reports whether a move is a rebalance of a cluster that does not have the even ring yet.
+// needsEvenRing reports whether a move is a rebalance of a cluster that does not have an even ring yet.
 func needsEvenRing(topo *fsm.Topology, spec *fsm.MoveSpec) bool {
 	c := topo.Cluster(spec.To)
-	return spec.Rebalance && c != nil && c.Spec.Ring.Algorithm != fsm.RingAlgorithm2
+	return spec.Rebalance && c != nil && !c.Spec.Ring.Even()
 }
 
 // takes reports whether a device is to go, and counts it as gone.

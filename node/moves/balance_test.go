@@ -125,12 +125,26 @@ func TestRebalanceRespectsRulesThatNameANode(t *testing.T) {
 	}
 }
 
-// Devices count for the node of their rule, also while their binding still names another.
+// Devices count for the node of their rule, also while their binding still names another. Only they have to move.
 func TestRebalanceCountsDevicesWhereTheirRuleLeads(t *testing.T) {
 	w := newWorld(t, 0)
 	w.Write(&fsm.Bind{Bindings: append(w.listBindings("vip-", 500, "w2"), w.listBindings("free-", 500, "w2")...)})
 	w.leadToFirstNode(fsm.RuleMatch{ClientID: "vip-*"})
+	if p := w.planRebalance(); p.Devices != 500 || p.LeftOut["rule"] != 0 {
+		t.Errorf("%+v", p)
+	}
+	w.Write(&fsm.SetNode{Cluster: "west", Node: "w1", Draining: true})
 	if p := w.planRebalance(); p.Devices != 0 {
+		t.Errorf("while the node of the rule drains: %+v", p)
+	}
+}
+
+func TestRebalanceKeepsTheDefaultRing(t *testing.T) {
+	w := newWorld(t, 0)
+	w.Write(&fsm.RaiseFeatures{Level: fsm.Level7})
+	w.EditSpec(func(s *fsm.ClusterSpec) { s.Ring = fsm.Level7.NewClusterRing() })
+	w.Write(&fsm.Bind{Bindings: w.listBindings("dev-", 500, "w1")})
+	if p := w.planRebalance(); p.NewRing || p.Devices < 200 {
 		t.Errorf("%+v", p)
 	}
 }

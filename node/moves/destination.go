@@ -14,6 +14,9 @@ func (s *selector) findDestination(d *fsm.Device) proxy.Place {
 	case s.reverting:
 		return proxy.Place{Cluster: d.Moved.Cluster}
 	case s.balance != nil:
+		if node := s.findRuleNode(d); node != 0 {
+			return proxy.Place{Cluster: s.to, Node: node}
+		}
 		if n := s.balance.owner(d.Key); n != nil {
 			return proxy.Place{Cluster: s.to, Node: n.ID}
 		}

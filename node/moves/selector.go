@@ -115,6 +115,8 @@ func (s *selector) judge(d *fsm.Device) verdict {
 		return moving
 	case d.Pin != 0:
 		return pinned
+	case s.findRuleNode(d) != 0:
+		return taken
 	case s.ruled(d):
 		return ruled
 	case s.balance != nil && !s.balance.takes(d):
@@ -135,6 +137,19 @@ func (s *selector) ruled(d *fsm.Device) bool {
 	return certain && r != nil && r.Action == fsm.RuleCluster && r.Cluster != s.spec.To
 }
 
+// findRuleNode returns the node to which a rebalance returns a device because its rule names that node. It is 0 if the
+// device is there already, or if the node takes no devices.
+func (s *selector) findRuleNode(d *fsm.Device) fsm.NodeID {
+	if s.balance == nil || d.Binding == 0 {
+		return 0
+	}
+	r := s.findHoldingRule(d)
+	if r == nil || r.Cluster != s.spec.To || s.balance.taking[r.Node] == d.Binding {
+		return 0
+	}
+	return s.balance.taking[r.Node]
+}
+
 // dependsOnSession reports whether the record alone cannot tell if a rule keeps the device from moving.
 func (s *selector) dependsOnSession(d *fsm.Device) bool {
 	if s.rules == nil {
@@ -144,7 +159,7 @@ func (s *selector) dependsOnSession(d *fsm.Device) bool {
 	return !certain || r != nil && r.Action == fsm.RuleRefuse
 }
 
-// findHoldingRule returns the rule because of which a rebalance would disconnect a device in vain, or nil. Such a rule
+// findHoldingRule returns the rule that overrides the hash ring for a device in a rebalance, or nil. Such a rule
 // names a node or another cluster, or refuses the device.
 func (s *selector) findHoldingRule(d *fsm.Device) *fsm.Rule {
 	if s.rules == nil {

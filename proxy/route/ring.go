@@ -29,7 +29,7 @@ func buildRing(spec fsm.RingSpec, members []fsm.NodeID) (*ring, error) {
 	if spec.Algorithm != fsm.RingAlgorithm1 {
 		return nil, fmt.Errorf("build ring: unknown algorithm %d", spec.Algorithm)
 	}
-	owners, err := ringOwners(spec, members, xxhash.Sum64)
+	owners, err := computeOwners(spec, members)
 	if err != nil {
 		return nil, fmt.Errorf("build ring: %w", err)
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/turnout-mqtt/turnout/fsm"
 )
 
-// makeEvenCluster returns a new cluster whose nodes are named by a format, from 1. Their ids follow lastID.
+// makeEvenCluster returns a cluster with rendezvous hashing whose nodes are named by a format, from 1. Their ids follow lastID.
 func makeEvenCluster(format string, nodes int, lastID fsm.NodeID) *fsm.Cluster {
-	c := &fsm.Cluster{ID: 1, Name: "west", Spec: fsm.ClusterSpec{Ring: fsm.LatestFeatures.NewClusterRing()}}
+	c := &fsm.Cluster{ID: 1, Name: "west", Spec: fsm.ClusterSpec{Ring: fsm.FeaturesFourth.NewClusterRing()}}
 	for i := 1; i <= nodes; i++ {
 		name := fsm.NodeName(fmt.Sprintf(format, i))
 		c.Nodes = append(c.Nodes, fsm.Node{ID: lastID + fsm.NodeID(i), Name: name, Address: "h:1", State: fsm.NodeUp})
@@ -28,7 +28,7 @@ func listNodesInOrder(cv *clusterView, key string) (names []string) {
 	return names
 }
 
-func TestNewClustersSpreadEvenly(t *testing.T) {
+func TestRendezvousSpreadsEvenly(t *testing.T) {
 	hashes := make([]uint64, 100_000)
 	for i := range hashes {
 		hashes[i] = KeyHash(fmt.Appendf(nil, "meter-%06d", i))
@@ -86,7 +86,7 @@ func TestEvenRingKeepsTheOrderOfOtherNodes(t *testing.T) {
 func TestEvenRingNeedsNoBuildAndNoAllocation(t *testing.T) {
 	d := newDeciding(t, fsm.Policy{Kind: fsm.PolicyWeighted})
 	d.west("meter-1")
-	d.EditSpec(func(s *fsm.ClusterSpec) { s.Ring = fsm.LatestFeatures.NewClusterRing() })
+	d.EditSpec(func(s *fsm.ClusterSpec) { s.Ring = fsm.FeaturesFourth.NewClusterRing() })
 	v, err := NextView(d.last, d.Topology())
 	if err != nil || !v.Complete() {
 		t.Fatalf("the view waits for a ring: %v", err)
@@ -100,7 +100,8 @@ func TestEvenRingNeedsNoBuildAndNoAllocation(t *testing.T) {
 // BenchmarkStartAtTheLimits makes the first view of the largest topology.
 func BenchmarkStartAtTheLimits(b *testing.B) {
 	for name, ring := range map[string]fsm.RingSpec{
-		"even": fsm.LatestFeatures.NewClusterRing(), "upgrade": fsm.FeaturesThird.NewClusterRing(), "first": fsm.DefaultSpec().Ring,
+		"even": fsm.FeaturesFourth.NewClusterRing(), "upgrade": fsm.FeaturesThird.NewClusterRing(), "first": fsm.DefaultSpec().Ring,
+		"default": fsm.Level7.NewClusterRing(),
 	} {
 		b.Run(name, func(b *testing.B) {
 			topo := new(fsm.Topology)

@@ -17,7 +17,7 @@ var errNoRoom = errors.New("the load percentage leaves no room for all partition
 
 // ringOwners gives each partition an owner: the first member behind the partition's hash on the circle that has room for one more. It computes what
 // github.com/buraksezer/consistent v1.0.0 computes, which sorts the circle again after each member and so takes a hundred times as long for a large
-// cluster. Gateways of other releases use that library, so a test compares the two.
+// cluster. Only rings above maxLibraryWork use this copy, and a test compares the two.
 func ringOwners(spec fsm.RingSpec, members []fsm.NodeID, hash func([]byte) uint64) ([]uint16, error) {
 	c := newCircle(members, int(spec.Replication), hash)
 	room := int(math.Ceil(float64(spec.Partitions) / float64(len(members)) * (float64(spec.LoadPercent) / 100)))

@@ -4,50 +4,12 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strconv"
 	"testing"
 
-	"github.com/buraksezer/consistent"
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 )
-
-// libraryMember identifies a node to the library by its id. Ids are never reused, while another node may get the same address.
-type libraryMember fsm.NodeID
-
-// String implements consistent.Member.
-func (m libraryMember) String() string { return "n" + strconv.FormatUint(uint64(m), 10) }
-
-type libraryHasher func([]byte) uint64
-
-// Sum64 implements consistent.Hasher.
-func (h libraryHasher) Sum64(b []byte) uint64 { return h(b) }
-
-// libraryOwners asks the library, which other releases use, for the owners.
-func libraryOwners(spec fsm.RingSpec, members []fsm.NodeID, hash func([]byte) uint64) (owners []uint16, err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			owners, err = nil, fmt.Errorf("%v", p)
-		}
-	}()
-	var list []consistent.Member
-	for _, id := range members {
-		list = append(list, libraryMember(id))
-	}
-	table := consistent.New(list, consistent.Config{
-		Hasher: libraryHasher(hash), PartitionCount: int(spec.Partitions), ReplicationFactor: int(spec.Replication),
-		Load: float64(spec.LoadPercent) / 100,
-	})
-	for p := range int(spec.Partitions) {
-		i, ok := slices.BinarySearch(members, fsm.NodeID(table.GetPartitionOwner(p).(libraryMember)))
-		if !ok {
-			return nil, fmt.Errorf("partition %d has an unknown owner", p)
-		}
-		owners = append(owners, uint16(i))
-	}
-	return owners, nil
-}
 
 // TestOwnersAreThoseOfTheLibrary compares random rings with those of the library. Half of them use a hash function with few values, so that members
 // meet at the same position.
@@ -88,19 +50,51 @@ func TestOwnersAreThoseOfTheLibrary(t *testing.T) {
 	}
 }
 
+// BenchmarkBuildRing compares the library with our copy, for the ring of a new cluster.
 func BenchmarkBuildRing(b *testing.B) {
-	for _, n := range []int{3, 20, fsm.MaxClusterNodes} {
-		b.Run(strconv.Itoa(n), func(b *testing.B) {
-			members := make([]fsm.NodeID, n)
-			for i := range members {
-				members[i] = fsm.NodeID(1000 + i)
-			}
-			b.ReportAllocs()
-			for b.Loop() {
-				if _, err := buildRing(fsm.DefaultSpec().Ring, members); err != nil {
-					b.Fatal(err)
+	type compute func(fsm.RingSpec, []fsm.NodeID, func([]byte) uint64) ([]uint16, error)
+	for name, owners := range map[string]compute{"library": libraryOwners, "copy": ringOwners} {
+		for _, n := range []int{3, 20, 50, fsm.MaxClusterNodes} {
+			b.Run(fmt.Sprint(name, "/", n), func(b *testing.B) {
+				members := make([]fsm.NodeID, n)
+				for i := range members {
+					members[i] = fsm.NodeID(1000 + i)
 				}
-			}
-		})
+				b.ReportAllocs()
+				for b.Loop() {
+					if _, err := owners(fsm.Level7.NewClusterRing(), members, xxhash.Sum64); err != nil {
+						b.Fatal(err)
+					}
+				}
+			})
+		}
+	}
+}
+
+// The ring of a new cluster has no slack, and must still have room for all partitions, each way with the same owners.
+func TestDefaultRingFitsEveryClusterSize(t *testing.T) {
+	t.Parallel()
+	spec := fsm.Level7.NewClusterRing()
+	var members []fsm.NodeID
+	for n := 1; n <= fsm.MaxClusterNodes; n++ {
+		members = append(members, fsm.NodeID(n))
+		owners, err := computeOwners(spec, members)
+		if err != nil {
+			t.Fatalf("%d nodes: %v", n, err)
+		}
+		if n > 20 {
+			continue
+		}
+		if copied, _ := ringOwners(spec, members, xxhash.Sum64); !slices.Equal(owners, copied) {
+			t.Errorf("%d nodes: the copy has other owners than the library", n)
+		}
+		shares := make([]float64, n)
+		for _, owner := range owners {
+			shares[owner] += float64(n) / float64(spec.Partitions)
+		}
+		if slices.Min(shares) < 0.94 || slices.Max(shares) > 1.01 {
+			t.Errorf("%d nodes have the shares %.3f", n, shares)
+		}
+		t.Logf("%d nodes: %.3f to %.3f of the mean", n, slices.Min(shares), slices.Max(shares))
 	}
 }
