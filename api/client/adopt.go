@@ -19,6 +19,7 @@ type Adoption struct {
 	Unchanged  int            `json:"unchanged" doc:"Recorded there already"`
 	Nodes      map[string]int `json:"nodes" doc:"Recorded and unchanged devices by node"`
 	Skipped    []AdoptSkip    `json:"skipped" nullable:"false"`
+	Warnings   []string       `json:"warnings,omitempty" doc:"Why the list of the brokers may lack clients"`
 	NextCursor string         `json:"next_cursor,omitempty" doc:"Missing on the last page"`
 }
 
@@ -36,6 +37,7 @@ func (a *Adoption) Add(page Adoption) {
 	a.Recorded += page.Recorded
 	a.Unchanged += page.Unchanged
 	a.NextCursor = page.NextCursor
+	a.Warnings = append(a.Warnings, page.Warnings...)
 	if a.Nodes == nil {
 		a.Nodes = map[string]int{}
 	}

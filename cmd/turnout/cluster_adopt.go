@@ -78,6 +78,9 @@ func (a *app) printAdoption(total client.Adoption, dryRun bool) error {
 	for _, s := range total.Skipped {
 		fmt.Fprintf(a.stdout, "skipped %d, such as %s: %s\n", s.Clients, cell(s.Example), oneLine(s.Text))
 	}
+	for _, warning := range total.Warnings {
+		fmt.Fprintf(a.stdout, "warning: %s\n", oneLine(warning))
+	}
 	var rows [][]string
 	for _, node := range slices.Sorted(maps.Keys(total.Nodes)) {
 		rows = append(rows, []string{node, number(total.Nodes[node])})

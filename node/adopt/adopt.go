@@ -66,7 +66,7 @@ func (a *Adopter) AdoptPage(ctx context.Context, c *fsm.Cluster, r client.AdoptR
 		}
 		total.Add(part)
 	}
-	total.NextCursor = page.Next
+	total.NextCursor, total.Warnings = page.Next, page.Warnings
 	return total, nil
 }
 

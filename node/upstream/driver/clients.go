@@ -19,6 +19,8 @@ type ClientLister interface {
 type ClientPage struct {
 	Clients []ListedClient
 	Next    string // empty on the last page
+	// Warnings say why the list may lack clients.
+	Warnings []string
 }
 
 // ListedClient is a session and the node that holds it.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
@@ -13,8 +14,8 @@ import (
 )
 
 const (
-	// The queue of a session is named after its client identifier.
-	sessionQueuePrefix, sessionQueueSuffix = "mqtt-subscription-", "qos1"
+	// A session has up to two queues, named with this prefix, its client identifier, and "qos0" or "qos1".
+	sessionQueuePrefix = "mqtt-subscription-"
 	// queuesCursor begins the cursors of the second half of the list.
 	queuesCursor = "queues:"
 
@@ -52,17 +53,54 @@ func (d *restAPI) listOfflineSessions(ctx context.Context, cursor string) (page 
 		AutoDelete bool `json:"auto_delete"`
 		Exclusive  bool
 	}](ctx, &d.api, queuesPath, cursor)
+	hasQoS1 := map[string]bool{}
+	for _, q := range queues {
+		if base, ok := strings.CutSuffix(q.Name, "qos1"); ok {
+			hasQoS1[base] = true
+		}
+	}
 	for _, q := range queues {
 		rest, isSession := strings.CutPrefix(q.Name, sessionQueuePrefix)
-		id, isLasting := strings.CutSuffix(rest, sessionQueueSuffix)
+		id, isLasting := strings.CutSuffix(rest, "qos1")
+		if !isLasting {
+			id, isLasting = strings.CutSuffix(rest, "qos0")
+			isLasting = isLasting && !hasQoS1[sessionQueuePrefix+id]
+		}
 		if isSession && isLasting && q.Consumers == 0 && !q.AutoDelete && !q.Exclusive {
 			page.Clients = append(page.Clients, driver.ListedClient{ID: id, Node: q.Node, UsernameUnknown: true})
 		}
 	}
 	if next != "" {
 		page.Next = queuesCursor + next
+	} else if err == nil {
+		page.Warnings = d.checkHiddenQueues(ctx)
 	}
 	return page, err
+}
+
+// checkHiddenQueues compares the queues that the user may list with the broker's total. RabbitMQ leaves out the queues
+// of virtual hosts in which the user has no permission, and gives no error.
+func (d *restAPI) checkHiddenQueues(ctx context.Context) []string {
+	var overview struct {
+		Totals struct{ Queues *int } `json:"object_totals"`
+	}
+	var visible struct {
+		Count *int `json:"total_count"`
+	}
+	res, err := d.api.GetList(ctx, "/overview")
+	if err = cmp.Or(err, res.Decode(&overview)); err == nil {
+		res, err = d.api.GetList(ctx, "/queues?columns=name&page_size=1&page=1")
+		err = cmp.Or(err, res.Decode(&visible))
+	}
+	const advice = "give the user a permission in each virtual host (an empty one is enough), and adopt again"
+	switch total := overview.Totals.Queues; {
+	case err != nil || total == nil || visible.Count == nil:
+		return []string{"RabbitMQ did not report its number of queues, so offline sessions may be missing; " + advice}
+	case *visible.Count < *total:
+		return []string{fmt.Sprintf("RabbitMQ lists only %d of its %d queues, so offline sessions may be missing; %s",
+			*visible.Count, *total, advice)}
+	}
+	return nil
 }
 
 // readPage reads one page of the largest size that RabbitMQ allows.

@@ -22,7 +22,10 @@ export function askAdoption(cluster, done) {
   })
 }
 
-/** @typedef {{clients: number, recorded: number, unchanged: number, skipped: Map<string, number>}} Total */
+/**
+ * @typedef {{clients: number, recorded: number, unchanged: number, skipped: Map<string, number>,
+ *   warnings: Set<string>}} Total
+ */
 
 /**
  * @param {string} cluster
@@ -34,7 +37,8 @@ function confirmAdoption(cluster, plan, done) {
   ask({
     title: `Record ${count(plan.recorded, 'device')}`, action: 'Record',
     text: [`The brokers list ${count(plan.clients, 'client')}; ${number(plan.unchanged)} recorded already.`,
-      ...[...plan.skipped].map(([why, clients]) => `${number(clients)} skipped: ${why}.`), report],
+      ...[...plan.skipped].map(([why, clients]) => `${number(clients)} skipped: ${why}.`),
+      ...[...plan.warnings].map((warning) => `Warning: ${warning}.`), report],
     async submit() {
       const total = await readAllPages(cluster, false, report)
       notice(`${count(total.recorded, 'device')} recorded` + (report.isConnected ? '' : ' before you cancelled'))
@@ -51,7 +55,7 @@ function confirmAdoption(cluster, plan, done) {
  * @returns {Promise<Total>}
  */
 async function readAllPages(cluster, dryRun, report) {
-  const total = { clients: 0, recorded: 0, unchanged: 0, skipped: new Map() }
+  const total = { clients: 0, recorded: 0, unchanged: 0, skipped: new Map(), warnings: new Set() }
   let cursor = ''
   do {
     const page = await call('POST', url`/v1/clusters/${cluster}/adopt`, { body: { dry_run: dryRun, cursor } })
@@ -59,6 +63,7 @@ async function readAllPages(cluster, dryRun, report) {
     total.recorded += page.recorded
     total.unchanged += page.unchanged
     for (const { text, clients } of page.skipped) total.skipped.set(text, (total.skipped.get(text) || 0) + clients)
+    for (const warning of page.warnings || []) total.warnings.add(warning)
     replace(report, `${count(total.clients, 'client')} read`)
     cursor = page.next_cursor
   } while (cursor && report.isConnected)
