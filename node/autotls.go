@@ -70,7 +70,7 @@ func (c *Config) PrepareTLS(ctx context.Context, environ []string) error {
 		return fmt.Errorf("read certificate: %w", err)
 	case token != nil && dir.HasOtherAuthority(*token):
 		return fmt.Errorf("the invite is from another authority than the certificate in %s: start without the invite, "+
-			"use an empty data directory, or delete %[1]s if the cluster's authority was replaced", dir)
+			"use another data directory, or move %[1]s aside if the cluster's authority was replaced", dir)
 	case c.namedAfterHost():
 		c.Name = certificate.Subject.CommonName
 	case !strings.EqualFold(c.Name, certificate.Subject.CommonName):

@@ -21,6 +21,8 @@ func (n *Node) ready() []string {
 	}
 	status := n.peer.Status()
 	switch {
+	case status.Detached != "":
+		why = append(why, status.Detached)
 	case n.tables.Topology().Settings.ClusterID == "":
 		reason := "this gateway has not joined a cluster yet"
 		if status.Problem != "" {
@@ -30,7 +32,7 @@ func (n *Node) ready() []string {
 	case n.tables.Halted() != nil:
 		why = append(why, "the log contains an entry from a later release; upgrade this gateway")
 	case status.State == peer.StateRemoved:
-		why = append(why, "this gateway was removed from its cluster and no longer receives updates; with an empty data directory it joins as a new one")
+		why = append(why, "this gateway was removed from its cluster and no longer receives updates; move its data directory aside, and it can join as a new one")
 	case status.Disk.Slow:
 		why = append(why, "writes to data_dir are very slow")
 	case !status.Complete && !n.peer.MayPlace():

@@ -30,12 +30,18 @@ func (a *app) configureServe(
 ) (node.Config, error) {
 	quick := a.isQuickStart(c)
 	container = container || quick && a.getenv(imageVariable) != ""
+	chosen := c.Flags().Changed("data-dir") || a.hasVariable("DATA_DIR")
 	if dir := a.userDataDir(); quick && !container && dir != "" && !a.hasVariable("DATA_DIR") {
 		a.environ = overlay(a.environ, []string{node.EnvPrefix + "DATA_DIR=" + strconv.Quote(dir)})
 	}
 	cfg, err := load()
 	if err != nil {
 		return cfg, err
+	}
+	if system := node.DefaultConfig().DataDir; !chosen && cfg.DataDir == system {
+		if err := refuseForgottenData(system, a.stateDir()); err != nil {
+			return cfg, err
+		}
 	}
 	if err := refuseOwnListener(&cfg, brokers); err != nil {
 		return cfg, err
@@ -91,6 +97,11 @@ func (a *app) userDataDir() string {
 			return ""
 		}
 	}
+	return a.stateDir()
+}
+
+// stateDir returns where a quick start keeps its data in the home directory, empty without one.
+func (a *app) stateDir() string {
 	if state := a.getenv("XDG_STATE_HOME"); filepath.IsAbs(state) {
 		return filepath.Join(state, "turnout")
 	}

@@ -91,7 +91,7 @@ func (a *admission) admit(ctx context.Context, node *consensus, req joinRequest)
 		return link.Refuse(fsm.CodeNotFound, "not in the configuration of the cluster: it was removed")
 	case known != nil && !req.HasData && known.Suffrage == raft.Voter:
 		// It has voted and acknowledged writes. With an empty disk it would vote again, and differently.
-		return link.Refuse(fsm.CodeConflict, "this id is a voter's, but its data is gone: empty the whole data directory, gateway-id too, and it joins as a new gateway; "+
+		return link.Refuse(fsm.CodeConflict, "this id is a voter's, but its data is gone: move the whole data directory aside, gateway-id too, and it joins as a new gateway; "+
 			"a gateway that is being bootstrapped waits for its list of voters")
 	case known != nil && known.Address == at.ServerAddress():
 		return nil
@@ -146,7 +146,8 @@ func (a *admission) checkMoved(ctx context.Context, member *raft.Server, there s
 	if st, err := a.statusOf(ctx, old); err != nil || st.GossipAddress == there.GossipAddress {
 		return nil
 	}
-	return link.Refuse(fsm.CodeConflict, "a gateway with this id answers at %s: the data directory was copied; empty the whole directory, and this gateway joins as a new one", old.Address)
+	return link.Refuse(fsm.CodeConflict, "a gateway with this id answers at %s: %s; move the copy aside, and this gateway joins as a new one",
+		old.Address, copiedData)
 }
 
 // removeStale removes other servers with the newcomer's address from the configuration: the handshake has shown that the newcomer answers there. A

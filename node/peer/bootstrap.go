@@ -238,7 +238,7 @@ func (m *membership) finishBootstrap(rec bootstrapRecord) error {
 		}
 	} else if has, err := m.node.hasData(); err != nil || !has {
 		// The cluster id is written after the data. So there was data, and this gateway has voted and acknowledged writes with it.
-		return errors.Join(err, fmt.Errorf("open data: %s holds %s but no Raft data; empty the whole directory, and this gateway joins as a new one",
+		return errors.Join(err, fmt.Errorf("open data: %s holds %s but no Raft data; move the whole directory aside and keep it, and this gateway joins as a new one",
 			m.opts.DataDir, datadir.FileClusterID))
 	}
 	if err := m.becomeMember(rec.Cluster); err != nil {
@@ -279,7 +279,7 @@ func (m *membership) deliver(rec bootstrapRecord) {
 			switch {
 			case errors.As(err, &refused) && refused.Code == fsm.CodeConflict:
 				m.setProblem(slog.LevelWarn, fmt.Sprintf("gateway %s takes no part in the bootstrap that this one led or followed: %s. "+
-					"If the others have a cluster without this gateway, empty its data_dir", v.ID, refused.Message))
+					"If the others have a cluster without this gateway, move its data_dir aside", v.ID, refused.Message))
 			case err != nil:
 				m.logger.Info("bootstrap record not delivered", "voter", v.ID, "error", err)
 			}

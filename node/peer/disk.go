@@ -2,7 +2,9 @@ package peer
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -52,6 +54,11 @@ func diskAlarms(h raftstore.Health) map[string]string {
 		text[alarmDiskFull] = "no space left on the file system of data_dir: writes wait, and this gateway routes devices by the tables in memory"
 	case h.WriteErr != nil:
 		text[alarmDiskFail] = fmt.Sprintf("data_dir: %v; writes wait, and this gateway routes devices by the tables in memory", h.WriteErr)
+	case errors.Is(h.SnapshotErr, syscall.ENOSPC) || errors.Is(h.SnapshotErr, syscall.EDQUOT):
+		text[alarmDiskFull] = "the file system of data_dir is too full for a snapshot"
+		if h.Tight {
+			text[alarmDiskFull] += "; this gateway takes no writes as a leader"
+		}
 	case h.SnapshotErr != nil:
 		text[alarmDiskFail] = fmt.Sprintf("no snapshot was written: %v", h.SnapshotErr)
 	}

@@ -38,10 +38,11 @@ type membership struct {
 	seedsTried  atomic.Bool              // the addresses of peer.join have been asked once
 	silentSeeds atomic.Pointer[[]string] // those that did not answer in the last round
 
-	ready   atomic.Bool // the tables were complete and the row right once since the start
-	removed atomic.Bool // the Raft configuration does not have this gateway
-	removal removalNotice
-	row     rowWriter
+	ready    atomic.Bool // the tables were complete and the row right once since the start
+	removed  atomic.Bool // the Raft configuration does not have this gateway
+	removal  removalNotice
+	detached detachment
+	row      rowWriter
 }
 
 // handleCalls registers the handlers for bootstraps and for the notice that this gateway was removed.
@@ -68,7 +69,7 @@ func (m *membership) resume() error {
 		return err
 	}
 	if m.clusterID() == "" {
-		return fmt.Errorf("open data: %s holds Raft data but no %s; restore the file or empty the whole directory", m.opts.DataDir, datadir.FileClusterID)
+		return fmt.Errorf("open data: %s holds Raft data but no %s; restore the file, or move the whole directory aside and keep it", m.opts.DataDir, datadir.FileClusterID)
 	}
 	m.resumed.Store(true)
 	return m.becomeMember(m.clusterID())

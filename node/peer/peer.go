@@ -187,6 +187,7 @@ func (p *Peer) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	p.membership.loadExpected()
 	p.link = p.newLink(listener)
 	p.expose(p.link.Abort)
 	if p.address, err = advertised(p.config.Address, p.config.Advertise, listener.Addr()); err != nil {
@@ -282,7 +283,7 @@ func (p *Peer) newLink(listener net.Listener) *link.Link {
 			TLS: p.files.certificates.Client, Identify: p.checkCertificate, TLSFailed: p.clocks.noteTLS, Via: p.via,
 		},
 		ServerTLS: p.files.certificates.Server, Trusts: p.files.certificates.Trusts, Calls: p.opts.Calls, Logger: p.logger,
-		Streams: p.opts.Streams, Guests: p.opts.Guests,
+		Streams: p.opts.Streams, Guests: p.opts.Guests, Mistaken: p.membership.noteExpected,
 		Refused: func(r link.Refusal) { p.metrics.refused.WithLabelValues(r.String()).Inc() },
 	})
 }

@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -75,7 +76,7 @@ func (m *membership) mustRegister(c *consensus, led, silence bool) bool {
 			if led && !confirmed {
 				m.setRemoved(false)
 			}
-			return s.Address != m.self().ServerAddress() || led && confirmed || silence && len(servers) > 1
+			return s.Address != m.self().ServerAddress() || m.detached.copied.Load() || led && confirmed || silence && len(servers) > 1
 		}
 	}
 	m.setRemoved(true)
@@ -111,6 +112,7 @@ func (m *membership) register(c *consensus) {
 		var reply joinReply
 		err := m.link.Call(ctx, to, pathJoin, req, &reply)
 		if err == nil {
+			m.noteCopied(false)
 			m.removal.confirmed.Store(false)
 			return
 		}
@@ -118,6 +120,10 @@ func (m *membership) register(c *consensus) {
 		if errors.As(err, &refused) && refused.Code == fsm.CodeNotFound {
 			m.removal.confirmed.Store(true)
 			m.setRemoved(true)
+			return
+		}
+		if refused != nil && strings.Contains(refused.Message, copiedData) {
+			m.noteCopied(true)
 			return
 		}
 		m.logger.Info("leader not told of this gateway's address", "member", to.ID, "error", err)

@@ -49,6 +49,9 @@ type Member struct {
 
 // Status is what a gateway knows of its cluster. It is a snapshot; the parts may be of slightly different moments.
 type Status struct {
+	// Detached says why the tables are not those of the cluster that this gateway should serve; usually empty.
+	Detached string
+
 	ID            fsm.GatewayID
 	Name          string
 	ClusterID     string // empty while not a member
@@ -81,6 +84,7 @@ func (p *Peer) Status() Status {
 		ID: p.id, Name: p.opts.Name, ClusterID: p.ClusterID(), State: StateEmpty, LastContact: -1,
 		TableIndex: p.tables.Index(), Complete: p.complete.Load(), Ready: p.Ready(), PeerAddress: p.Addr(), GossipAddress: p.GossipAddr(),
 	}
+	s.Detached = p.membership.describeDetachment()
 	s.Provisional, s.Disk = p.resumed.Load() && !s.Complete, diskStatus(p.diskHealth())
 	s.Alarms = p.alarms.list()
 	if text := p.membership.problem.Load(); text != nil {

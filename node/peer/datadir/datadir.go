@@ -72,7 +72,7 @@ func ReadID(path string) (string, error) {
 	}
 	id := strings.TrimSpace(string(b))
 	if !wire.IsID(id) {
-		return "", fmt.Errorf("read %s: not a UUID; restore the file or empty the whole data directory", path)
+		return "", fmt.Errorf("read %s: not a UUID; restore the file, or move the whole data directory aside and keep it", path)
 	}
 	return id, nil
 }

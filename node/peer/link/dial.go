@@ -130,7 +130,11 @@ func (d *Dialer) secure(ctx context.Context, conn *net.Conn, to Target) (done bo
 	if d.TLS == nil || d.TLS() == nil {
 		return false, nil
 	}
-	c := tls.Client(*conn, d.TLS())
+	config := d.TLS()
+	if d.Cluster() != "" {
+		config = nameTarget(config, to.ID)
+	}
+	c := tls.Client(*conn, config)
 	*conn = c
 	if err := c.HandshakeContext(ctx); err != nil {
 		if !IsAlert(err) {

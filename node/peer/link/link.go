@@ -34,6 +34,8 @@ type Config struct {
 	Streams map[string]StreamHandler
 	// Guests may be nil. It has no effect without TLS.
 	Guests *Guests
+	// Mistaken is told when a member of a cluster dials this port for another gateway. It may be nil.
+	Mistaken func()
 	// Refused is told of every connection that the port refused.
 	Refused func(Refusal)
 	Logger  *slog.Logger
@@ -55,7 +57,7 @@ func New(listener net.Listener, c Config) *Link {
 	l.port = newPort(listener)
 	l.port.tls, l.port.trusts, l.port.tlsFailed = c.ServerTLS, c.Trusts, c.TLSFailed
 	l.port.timeout, l.port.admit, l.port.refused, l.port.logger = c.Timeout, l.admit, c.Refused, c.Logger
-	l.port.guests = c.Guests
+	l.port.guests, l.port.self, l.port.mistaken = c.Guests, c.Self, c.Mistaken
 	l.handleNamed()
 	l.server.mux.HandleFunc("GET "+pathStream+"{name}", l.acceptStream)
 	return l
@@ -92,6 +94,9 @@ func (l *Link) admit(h Hello, certificate *x509.Certificate) Refusal {
 	mine := l.config.Cluster()
 	switch {
 	case h.Target != l.config.Self:
+		if h.Cluster != "" && h.Cluster != mine && l.config.Mistaken != nil {
+			l.config.Mistaken()
+		}
 		return RefusedTarget
 	case h.Purpose == ForRaft && (mine == "" || l.port.raft.Load() == nil):
 		return RefusedNotAdmitted

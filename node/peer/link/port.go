@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/peer/liblog"
 	"github.com/turnout-mqtt/turnout/node/peer/wire"
 	"github.com/turnout-mqtt/turnout/proxy/listen"
@@ -41,6 +42,9 @@ type port struct {
 	guests  *Guests // may be nil
 	logger  *slog.Logger
 	repeats liblog.Repeats
+
+	self     fsm.GatewayID
+	mistaken func() // see Config.Mistaken
 
 	calls *connListener
 	raft  atomic.Pointer[RaftStream] // nil while this gateway is not a member
@@ -229,7 +233,11 @@ func (p *port) handshake(c *peerConn, deadline time.Time) (*connListener, Refusa
 	var certificate *x509.Certificate
 	if config := p.tls(); config != nil {
 		isGuest := false
-		tc := tls.Server(c.Conn, p.guests.extendConfig(config, &isGuest))
+		extended := p.guests.extendConfig(config, &isGuest)
+		if p.mistaken != nil {
+			extended = watchTarget(extended, p.self, p.mistaken)
+		}
+		tc := tls.Server(c.Conn, extended)
 		ctx, cancel := context.WithDeadline(context.Background(), deadline)
 		err := tc.HandshakeContext(ctx)
 		cancel()

@@ -57,6 +57,7 @@ type monitor struct {
 	slowUntil   time.Time               // until when a slow operation that has ended still counts
 	waiting     map[*waitingCall]struct{}
 	snapshotErr error
+	leastFree   int64 // the least free space that was measured since snapshotErr was set
 	space       space
 }
 
@@ -156,7 +157,7 @@ func (m *monitor) notify() {
 // snapshotEnded remembers why a snapshot was not written, or nil if one was.
 func (m *monitor) snapshotEnded(err error) {
 	m.mu.Lock()
-	m.snapshotErr = err
+	m.snapshotErr, m.leastFree = err, m.space.free
 	m.mu.Unlock()
 }
 

@@ -64,6 +64,11 @@ func (m *monitor) measure() error {
 		low:   isBelow(free, lowWatermark(size), m.space.low),
 		tight: isBelow(free, tightWatermark(size), m.space.tight),
 	}
+	// The next snapshot may be days away, so new room ends the complaint about a full disk.
+	m.leastFree = min(m.leastFree, free)
+	if isNoSpace(m.snapshotErr) && !m.space.low && free > m.leastFree {
+		m.snapshotErr = nil
+	}
 	m.mu.Unlock()
 	path := filepath.Join(m.dir, fileBallast)
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
