@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/node/peer/durable"
@@ -101,3 +102,6 @@ func makeBallast(path string, n int64) error {
 func (m *monitor) freeBallast(err error) bool {
 	return isNoSpace(err) && m.write("ballast", func() error { return os.Remove(filepath.Join(m.dir, fileBallast)) }) == nil
 }
+
+// Unwrap makes a snapshot that was refused for lack of space count as a full disk.
+func (e *NoSpaceError) Unwrap() error { return syscall.ENOSPC }
