@@ -49,6 +49,9 @@ func (a *API) deleteStoredSession(ctx context.Context, in *deleteStoredSessionIn
 	if err != nil {
 		return nil, err
 	}
+	if live.Partial || live.NextCursor != "" {
+		return nil, conflict("not all sessions of the device are known, so nothing was deleted; try again when all gateways answer")
+	}
 	clientID := ""
 	for _, s := range live.Items {
 		if s.Cluster == string(left.Name) {

@@ -24,7 +24,7 @@ func codecs(maxElements int) (cbor.EncMode, cbor.DecMode) {
 		panic(err) // the options are constant, so this cannot happen
 	}
 	dec, err := cbor.DecOptions{
-		DupMapKey: cbor.DupMapKeyEnforcedAPF, MaxArrayElements: maxElements, MaxMapPairs: 64, MaxNestedLevels: 8,
+		DupMapKey: cbor.DupMapKeyEnforcedAPF, MaxArrayElements: maxElements, MaxMapPairs: fsm.MaxRules + 1, MaxNestedLevels: 8,
 		IndefLength: cbor.IndefLengthForbidden, TagsMd: cbor.TagsForbidden, BinaryUnmarshaler: cbor.BinaryUnmarshalerByteString,
 	}.DecMode()
 	if err != nil {

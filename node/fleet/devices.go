@@ -5,10 +5,13 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/proxy"
 	"github.com/turnout-mqtt/turnout/proxy/route"
 )
@@ -37,7 +40,7 @@ type DeviceState struct {
 	// without a session, and for sessions on gateways of older releases.
 	Rule      *fsm.Rule
 	RuleKnown bool
-	// Unsure says that a gateway is being upgraded or has just become slow. It may well have a session of the device.
+	// Unsure says that a gateway gave no answer and is not known to have stopped. It may have a session of the device.
 	Unsure bool
 }
 
@@ -148,6 +151,9 @@ func (s *silence) noteOutcome(id fsm.GatewayID, err error, asked time.Time) (uns
 		return true
 	}
 	g := silentGateway{until: asked.Add(silentPause)}
+	if time.Since(asked) <= devicesWait/2 && !errors.Is(err, api.ErrUnreachable) {
+		return true // it refused the request or its answer was unusable, which does not show that it has stopped
+	}
 	if time.Since(asked) > devicesWait/2 {
 		g.slow = cmp.Or(s.gateways[id].slow, asked)
 	}
@@ -159,6 +165,36 @@ func (s *silence) noteOutcome(id fsm.GatewayID, err error, asked time.Time) (uns
 // Otherwise it says which rules the connected ones would meet.
 // The result has a state for each key. missing are gateways that did not answer now or a moment ago.
 func (f *Fleet) FindDevices(ctx context.Context, keys []fsm.DeviceKey, since time.Duration) (states []DeviceState, missing []fsm.GatewayID) {
+	for len(keys) > 0 {
+		n := countFittingKeys(keys)
+		part, silent := f.askForDevices(ctx, keys[:n], since)
+		states, missing, keys = append(states, part...), append(missing, silent...), keys[n:]
+	}
+	slices.Sort(missing)
+	return states, slices.Compact(missing)
+}
+
+// countFittingKeys returns how many keys fit into one devicesRequest.
+func countFittingKeys(keys []fsm.DeviceKey) int {
+	size := 64 // for the rest of the request
+	for i, key := range keys {
+		if size += 2 + len(key); i > 0 && (size > peer.MaxCallRequest || i == fsm.MaxBatch) {
+			return i
+		}
+	}
+	return len(keys)
+}
+
+// isAlive reports whether gossip shows a gateway as running.
+func (f *Fleet) isAlive(id fsm.GatewayID) bool {
+	gossip, ok := f.asker.(interface{ Alive(fsm.GatewayID) bool })
+	return ok && gossip.Alive(id)
+}
+
+// askForDevices is FindDevices for keys that fit into one call.
+func (f *Fleet) askForDevices(
+	ctx context.Context, keys []fsm.DeviceKey, since time.Duration,
+) (states []DeviceState, missing []fsm.GatewayID) {
 	request := devicesRequest{Since: since.Milliseconds()}
 	for _, key := range keys {
 		request.Keys = append(binary.BigEndian.AppendUint16(request.Keys, uint16(len(key))), key...)
@@ -202,7 +238,7 @@ func (f *Fleet) FindDevices(ctx context.Context, keys []fsm.DeviceKey, since tim
 		}
 		return nil
 	})
-	if missing = append(missing, failed...); unsure {
+	if missing = append(missing, failed...); unsure || slices.ContainsFunc(missing, f.isAlive) {
 		for i := range states {
 			states[i].Unsure = len(states[i].Places) == 0
 		}

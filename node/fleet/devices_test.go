@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -54,4 +55,25 @@ func TestFindDevices(t *testing.T) {
 			t.Errorf("missing %v after it came back", missing)
 		}
 	})
+}
+
+func TestFindDevicesBeyondOneCall(t *testing.T) {
+	for _, length := range []int{36, fsm.MaxKeyBytes} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newTown(t, "a", "b")
+			var keys []fsm.DeviceKey
+			for i := range 2000 {
+				keys = append(keys, fsm.DeviceKey(fmt.Sprintf("%0*d", length, i)))
+				w.halls["b"].add(string(keys[i]), "id", 1, 0)
+			}
+			states, missing := w.of("a").FindDevices(t.Context(), keys, 0)
+			if len(states) != len(keys) || len(missing) > 0 || len(states[0].Places) != 1 || len(states[1999].Places) != 1 {
+				t.Errorf("keys of %d bytes: %d states, missing %v", length, len(states), missing)
+			}
+			w.setDead("b", fsm.ErrInvalid)
+			if states, _ = w.of("a").FindDevices(t.Context(), keys, 0); !states[0].Unsure || !states[1999].Unsure {
+				t.Error("a refused request counts as offline")
+			}
+		})
+	}
 }
