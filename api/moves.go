@@ -153,6 +153,10 @@ func (a *API) changeMove(ctx context.Context, in *changeMoveInput, action fsm.Mo
 	if p != nil {
 		return nil, p
 	}
+	if stored := a.tables.Move(fsm.MoveID(in.Move)); action == fsm.MoveRevert && stored != nil && stored.PrecedesRestore() {
+		return nil, newProblem(http.StatusConflict, client.CodeConflict, "a backup was restored after this move began, "+
+			"so the records do not say which devices it moved; start a new move to return them")
+	}
 	cmd := &fsm.ChangeMove{Move: fsm.MoveID(in.Move), Action: action, Millis: a.now().UnixMilli(), IfVersion: want}
 	if cmd.Force = in.Force; in.Force && action != fsm.MoveResume && action != fsm.MoveRevert {
 		return nil, unprocessable("query.force", "applies only to resume and revert")

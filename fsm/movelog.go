@@ -97,16 +97,24 @@ func (l moveLog) open() []*Move {
 	return slices.DeleteFunc(slices.Clone(l.moves), func(m *Move) bool { return !m.State.Open() })
 }
 
-// ended returns the log with no open move, as a restored backup has it.
+// reasonRestored marks the moves from before a restore. The restored records do not remember them.
+const reasonRestored = "a backup was restored: the counts are from before, and the move cannot be reverted"
+
+// PrecedesRestore reports whether a backup was restored after the move began.
+func (m *Move) PrecedesRestore() bool { return m.Reason == reasonRestored }
+
+// ended returns the log as a restore leaves it: no move is open, and each says that it is outdated.
 func (l moveLog) ended(index uint64, by *Author) moveLog {
 	var millis int64
 	if by != nil {
 		millis = by.Millis
 	}
-	for _, m := range l.open() {
+	for _, m := range l.moves {
 		next := *m
-		next.end(MoveCancelled, max(millis, m.Started))
-		next.Reason, next.Version = "a backup was restored", index
+		if m.State.Open() {
+			next.end(MoveCancelled, max(millis, m.Started))
+		}
+		next.Reason, next.Version = reasonRestored, index
 		l = l.with(&next)
 	}
 	return l

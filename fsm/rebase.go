@@ -83,6 +83,7 @@ func (o Rebase) topology(from *Topology) *Topology {
 	t := from.edit(o.Index)
 	t.Settings.ClusterID = o.Onto.Settings.ClusterID
 	t.Settings.Version = o.Index
+	t.Settings.Closing.Stopped = t.Settings.Closing.Stopped || o.Onto.Settings.Closing.Stopped // only an operator ends it
 	t.Features = o.Onto.Features
 	t.Gateways = slices.Clone(o.Onto.Gateways)
 	t.lastCluster = max(t.lastCluster, o.Onto.lastCluster)

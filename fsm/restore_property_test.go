@@ -122,6 +122,7 @@ func restoreAndCompare(t *testing.T, backup []byte, saved *Tables, into *world) 
 	want, have := routingStateOf(saved), routingStateOf(got)
 	want.dropOrders()
 	want.Settings.ClusterID, want.Settings.Version = onto.Settings.ClusterID, got.Index()
+	want.Settings.Closing.Stopped = want.Settings.Closing.Stopped || onto.Settings.Closing.Stopped
 	if other {
 		want.renumber(onto, got.Index())
 	}
