@@ -42,6 +42,8 @@ type Config struct {
 	Webhook      webhook.Config  `yaml:"webhook"`
 	Registry     registry.Config `yaml:"registry"`
 	Log          LogConfig       `yaml:"log"`
+
+	origins []origin // filled by Load
 }
 
 // ShutdownConfig says how a gateway stops, by signal or by a drain.
@@ -117,6 +119,7 @@ func Load(path string, environ []string) (Config, error) {
 		if err != nil {
 			return c, fmt.Errorf("%s: %w", path, err)
 		}
+		c.recordFile(path, text)
 	}
 	if err := c.overlay(environ); err != nil {
 		return c, err
@@ -129,7 +132,7 @@ func Load(path string, environ []string) (Config, error) {
 		c.Name = host
 	}
 	c.Peer.AutoTLS = c.Peer.AutoTLS || c.impliesAutoTLS(environ)
-	return c, c.Validate()
+	return c, c.locate(c.Validate())
 }
 
 // bracketedAddress matches an address such as [::1]:8080, which YAML takes for a broken list.
@@ -173,6 +176,7 @@ func (c *Config) overlay(environ []string) error {
 			}
 			return fmt.Errorf("%s: wrong type of value for the configuration key %s", name, strings.Join(parts, "."))
 		}
+		c.recordVariable(name, strings.Join(parts, "."), text)
 	}
 	return nil
 }

@@ -126,7 +126,7 @@ func TestEveryKeyIsDocumented(t *testing.T) {
 func fields(ty reflect.Type) func(func(reflect.StructField) bool) {
 	return func(yield func(reflect.StructField) bool) {
 		for i := range ty.NumField() {
-			if !yield(ty.Field(i)) {
+			if ty.Field(i).IsExported() && !yield(ty.Field(i)) {
 				return
 			}
 		}

@@ -146,6 +146,7 @@ func New(c Config, o Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	n.peer.SetAlarm(peer.AlarmMissingValue, several(c.MissingValues())) // also logs it
 	n.invites.peer = n.peer
 	n.fleet.TellAlarms(func() []peer.Alarm { return n.peer.Status().Alarms })
 	n.fleet.TellCertificates(n.certificates)

@@ -28,6 +28,9 @@ check on another machine. Without FILE, it checks the file in TURNOUT_CONFIG.`,
 			return usageError("needs FILE or TURNOUT_CONFIG")
 		}
 		cfg, err := node.Load(file, a.environ)
+		for _, text := range cfg.MissingValues() {
+			fmt.Fprintln(a.stderr, "turnout: config check: warning:", text)
+		}
 		if err == nil && *files {
 			err = cfg.CheckFiles()
 			for _, text := range cfg.Warnings() {

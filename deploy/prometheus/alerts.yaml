@@ -407,6 +407,13 @@ groups:
           summary: "A revocation list on {{ $labels.instance }} is overdue"
           description: "It stays in use, but certificates that were revoked since are accepted. GET /v1/status names the file."
           runbook: docs/alerts.md#turnoutrevocationlistoverdue
+      - alert: TurnoutMissingValue
+        expr: turnout_alarm{alarm="missing_value"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "A configuration key of {{ $labels.instance }} has no value"
+          description: "A protection may be off. GET /v1/status names the key and its line."
+          runbook: docs/alerts.md#turnoutmissingvalue
       - alert: TurnoutWebhook
         expr: turnout_alarm{alarm="webhook"} == 1
         labels: {severity: warning}

@@ -40,6 +40,7 @@ const (
 	AlarmFiles        = "file_reload"            // changed files cannot be read; what was read before stays
 	AlarmCertificates = "tls_certificate_expiry" // a certificate or authority of a listener, the admin API or a broker cluster ends soon
 	AlarmRevocations  = "revocation_list"        // a revocation list is overdue
+	AlarmMissingValue = "missing_value"          // a key that protects access or locates data has no value
 	AlarmPorts        = "source_ports"           // connections to a broker node take nearly all source ports
 	AlarmWebhook      = "webhook"                // events were dropped, or the receiver does not take them
 	AlarmMove         = "move"                   // a move of devices has stopped itself

@@ -26,6 +26,7 @@ var remedies = map[string]string{
 	AlarmFiles:        "Install the right file; it is read within 5 s.",
 	AlarmCertificates: "Install a new certificate, or add the new authority to the file; it is read within 5 s.",
 	AlarmRevocations:  "Install the newest revocation list, and check the job that fetches it.",
+	AlarmMissingValue: "Give the key a value or remove it, then restart or upgrade this gateway.",
 	AlarmPorts:        "Widen net.ipv4.ip_local_port_range, add source_addresses, or add a gateway.",
 	AlarmWebhook:      "Repair the receiver of the webhook; events that still wait are sent within 15 s.",
 	AlarmMove:         "Repair what keeps the devices from arriving, then resume the move or revert it.",

@@ -114,6 +114,7 @@ must stay in their Services during an upgrade. */}}
     "close_rate" (int .Values.shutdown.closeRate)
     "timeout" (printf "%ss" (include "turnout.timeout" .)))
   "log" (dict "format" "json") }}
+{{- if not $join }}{{ $_ := unset $config.peer "join" }}{{ end }}
 {{- if (.Values.backup).enabled }}
 {{- $_ := set $config "backup" (merge (dict "dir" "/backup") (pick .Values.backup "every" "keep")) }}
 {{- end }}
