@@ -58,9 +58,17 @@ secrets, because the configuration only names the files that contain them. Witho
 		if err != nil {
 			return err
 		}
+		var doc yaml.Node
+		if err := doc.Encode(cfg); err != nil {
+			return fmt.Errorf("print configuration: %w", err)
+		}
+		dropEmptyKeys(&doc)
+		for _, text := range cfg.MissingValues() {
+			fmt.Fprintln(a.stderr, "turnout: config show: warning:", text)
+		}
 		e := yaml.NewEncoder(a.stdout)
 		e.SetIndent(2)
-		if err := e.Encode(cfg); err != nil {
+		if err := e.Encode(&doc); err != nil {
 			return fmt.Errorf("print configuration: %w", err)
 		}
 		return e.Close()
@@ -73,4 +81,19 @@ func (a *app) configFile(args []string) string {
 		return args[0]
 	}
 	return a.getenv("TURNOUT_CONFIG")
+}
+
+// dropEmptyKeys removes the keys without a value, so that a gateway can use the output without an alarm.
+func dropEmptyKeys(n *yaml.Node) {
+	var kept []*yaml.Node
+	for i, child := range n.Content {
+		dropEmptyKeys(child)
+		empty := child.ShortTag() == "!!null" || child.Value == "" && len(child.Content) == 0
+		if n.Kind == yaml.MappingNode && i%2 == 1 && empty {
+			kept = kept[:len(kept)-1]
+		} else {
+			kept = append(kept, child)
+		}
+	}
+	n.Content = kept
 }

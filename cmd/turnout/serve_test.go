@@ -401,7 +401,7 @@ func TestConfigShow(t *testing.T) {
 		t.Fatalf("exit code %d, stdout %q, stderr %q", first.code, first.stdout, first.stderr)
 	}
 	second := run(t, nil, "", "config", "show", writeFile(t, "shown.yaml", first.stdout))
-	if diff := cmp.Diff(first.stdout, second.stdout); diff != "" {
+	if diff := cmp.Diff(first.stdout, second.stdout); diff != "" || second.stderr != "" {
 		t.Errorf("shown again (-first +second):\n%s\n%s", diff, second.stderr)
 	}
 }
