@@ -58,6 +58,10 @@ func refusal(err error, guarded bool) *problem {
 	if errors.Is(err, ErrUnreachable) {
 		return newProblem(http.StatusServiceUnavailable, client.CodeUnreachable, "the gateway cannot be reached; nothing was changed").with("Retry-After", "1")
 	}
+	if errors.Is(err, fsm.ErrRemoved) {
+		return newProblem(http.StatusServiceUnavailable, string(fsm.CodeNoLeader),
+			"this gateway was removed from its cluster; nothing was changed. Send the request to a member")
+	}
 	code := fsm.CodeOf(err)
 	switch code {
 	case fsm.CodeInvalid:

@@ -68,6 +68,8 @@ var (
 var (
 	ErrDiskFull   = errors.New("the disk of the leader is full")
 	ErrDiskFailed = errors.New("the disk of the leader does not work")
+	// ErrRemoved says that the members refuse this gateway.
+	ErrRemoved = errors.New("this gateway was removed from its cluster")
 )
 
 // NewError returns a refusal about the whole command.

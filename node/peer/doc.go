@@ -18,6 +18,7 @@
 //
 //   - membership is this gateway's own place in the cluster.
 //   - admission adds and removes gateways, on the leader.
+//   - callers decides whether a gateway that calls is still a member.
 //   - proposer puts writes into the log, here or through the leader, and makes the barriers of strong reads.
 //   - levels raises the feature level of the cluster, and refuses commands that some gateway would not know.
 //   - raftNode starts, restarts and stops Raft, and leadership runs duties while this gateway leads.

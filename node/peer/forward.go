@@ -3,10 +3,7 @@ package peer
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/peer/link"
@@ -36,6 +33,8 @@ func (p *proposer) forward(ctx context.Context, leader link.Target, entry []byte
 	var answered *link.CallError
 	switch {
 	case err == nil:
+	case errors.Is(err, fsm.ErrRemoved):
+		return fsm.Result{}, &fsm.Error{Code: fsm.CodeNotFound, Item: -1, Message: fsm.ErrRemoved.Error(), Cause: fsm.ErrRemoved}
 	case errors.As(err, &notSent):
 		return fsm.Result{}, errNotProposed
 	case errors.As(err, &answered) && answered.Code == fsm.CodeNoLeader:
@@ -76,7 +75,7 @@ func (p *proposer) answerPropose(ctx context.Context, c link.Request[proposeRequ
 		}
 		return proposeReply{}, &link.CallError{Code: refused.Code, Message: refused.Message}
 	}
-	if err := p.checkForwarded(node, c.From.Source, cmd); err != nil {
+	if err := p.checkForwarded(node, cmd); err != nil {
 		return proposeReply{}, err
 	}
 	if put, ok := cmd.(*fsm.PutGateway); ok && put.Gateway.ID != c.From.Source {
@@ -94,16 +93,10 @@ func (p *proposer) answerPropose(ctx context.Context, c link.Request[proposeRequ
 	return proposeReply{Result: b}, err
 }
 
-// checkForwarded refuses commands that the gateway from may not propose, and those of a level that is not in force.
-func (p *proposer) checkForwarded(c *consensus, from fsm.GatewayID, cmd fsm.Command) error {
-	switch cmd := cmd.(type) {
-	case *fsm.RaiseFeatures:
+// checkForwarded refuses commands that only the leader may propose, and those of a level that is not in force.
+func (p *proposer) checkForwarded(c *consensus, cmd fsm.Command) error {
+	if _, ok := cmd.(*fsm.RaiseFeatures); ok {
 		return link.Refuse(fsm.CodeInvalid, "only the leader raises the feature level")
-	case *fsm.PutGateway:
-		member := func(s raft.Server) bool { return s.ID == raft.ServerID(from) }
-		if cmd.Gateway.ID == from && !slices.ContainsFunc(c.servers(), member) {
-			return link.Refuse(fsm.CodeNotFound, "not in the configuration of the cluster: it was removed")
-		}
 	}
 	err := p.levels.check(c, p.levelOf(cmd))
 	var refused *fsm.Error

@@ -30,6 +30,7 @@ type Peer struct {
 
 	membership membership
 	admission  admission
+	callers    callers
 	duties     duties
 
 	proposer   proposer
@@ -123,6 +124,7 @@ func (p *Peer) assemble() {
 	p.proposer = proposer{core: c, levels: &p.levels, levelOf: fsm.FeaturesOf, stuck: &p.node.stuck}
 	p.membership = membership{core: c, node: &p.node, admission: &p.admission, propose: p.Propose}
 	p.admission = admission{core: c, apply: p.proposer.applyHere}
+	p.callers = callers{core: c, barrier: p.proposer.barrier}
 	p.duties = duties{core: c}
 	p.leaders = leaders{core: c, removed: &p.membership.removed}
 	p.files = keyFiles{core: c}
@@ -283,7 +285,7 @@ func (p *Peer) newLink(listener net.Listener) *link.Link {
 			TLS: p.files.certificates.Client, Identify: p.checkCertificate, TLSFailed: p.clocks.noteTLS, Via: p.via,
 		},
 		ServerTLS: p.files.certificates.Server, Trusts: p.files.certificates.Trusts, Calls: p.opts.Calls, Logger: p.logger,
-		Streams: p.opts.Streams, Guests: p.opts.Guests, Mistaken: p.membership.noteExpected,
+		Streams: p.opts.Streams, Guests: p.opts.Guests, CheckMember: p.callers.checkMember, Mistaken: p.membership.noteExpected,
 		Refused: func(r link.Refusal) { p.metrics.refused.WithLabelValues(r.String()).Inc() },
 	})
 }

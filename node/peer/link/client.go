@@ -157,6 +157,9 @@ func (c *Client) do(ctx context.Context, client *http.Client, to Target, path st
 		if err := wire.Unmarshal(b, &refused); err != nil || refused.Code == "" {
 			return &StatusError{path, resp.StatusCode}
 		}
+		if resp.StatusCode == http.StatusGone {
+			return removedError{&refused}
+		}
 		return &refused
 	}
 	if err := wire.Unmarshal(b, reply); err != nil {

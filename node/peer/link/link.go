@@ -11,6 +11,7 @@
 package link
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"log/slog"
@@ -18,6 +19,8 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/turnout-mqtt/turnout/fsm"
 )
 
 // Config is what a link needs to know of its gateway.
@@ -28,6 +31,9 @@ type Config struct {
 	ServerTLS func() *tls.Config
 	// Trusts reports whether the present authorities vouch for a chain of certificates, whether or not it has expired.
 	Trusts func([]*x509.Certificate) bool
+	// CheckMember returns nil if a gateway that names this cluster is still a member, and fsm.ErrRemoved if it is
+	// certainly not. A nil function accepts all.
+	CheckMember func(context.Context, fsm.GatewayID) error
 	// Calls are the named calls that this gateway answers.
 	Calls map[string]NamedCall
 	// Streams are the named streams that this gateway serves.
@@ -54,6 +60,9 @@ type Link struct {
 func New(listener net.Listener, c Config) *Link {
 	l := &Link{config: c, Client: NewClient(&c.Dialer)}
 	l.server = newServer(c.Life, c.Cluster, c.Logger)
+	if c.CheckMember != nil {
+		l.server.checkMember = c.CheckMember
+	}
 	l.port = newPort(listener)
 	l.port.tls, l.port.trusts, l.port.tlsFailed = c.ServerTLS, c.Trusts, c.TLSFailed
 	l.port.timeout, l.port.admit, l.port.refused, l.port.logger = c.Timeout, l.admit, c.Refused, c.Logger

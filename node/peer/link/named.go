@@ -75,6 +75,8 @@ func (l *Link) Ask(ctx context.Context, to Target, name string, request []byte) 
 		return reply.Body, nil
 	case errors.As(err, &notSent):
 		return nil, fmt.Errorf("ask gateway: %w: %w", ErrUnreachable, err)
+	case errors.Is(err, fsm.ErrRemoved):
+		return nil, &fsm.Error{Code: fsm.CodeNoLeader, Item: -1, Message: fsm.ErrRemoved.Error(), Cause: fsm.ErrRemoved}
 	case errors.As(err, &refused):
 		return nil, &fsm.Error{Code: refused.Code, Item: -1, Message: refused.Message}
 	case errors.As(err, &status) && status.Status == http.StatusNotFound: // a release without named calls

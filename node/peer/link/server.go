@@ -60,12 +60,13 @@ type Handler[T, Reply any] func(context.Context, Request[T]) (Reply, error)
 
 // rpcServer answers the calls of other gateways.
 type server struct {
-	http    *http.Server
-	mux     *http.ServeMux
-	cluster func() string
-	logger  *slog.Logger
-	places  [kinds]chan struct{} // one element for each call in progress
-	done    sync.WaitGroup
+	http        *http.Server
+	mux         *http.ServeMux
+	cluster     func() string
+	checkMember func(context.Context, fsm.GatewayID) error
+	logger      *slog.Logger
+	places      [kinds]chan struct{} // one element for each call in progress
+	done        sync.WaitGroup
 }
 
 // connKey is the key of the connection in the context of a call.
@@ -73,7 +74,7 @@ type connKey struct{}
 
 // newRPCServer returns a server whose calls end when life does.
 func newServer(life context.Context, cluster func() string, logger *slog.Logger) *server {
-	s := &server{mux: http.NewServeMux(), cluster: cluster, logger: logger}
+	s := &server{mux: http.NewServeMux(), cluster: cluster, checkMember: acceptEveryMember, logger: logger}
 	for kind := range s.places {
 		s.places[kind] = make(chan struct{}, maxCallsOfKind)
 	}
@@ -124,11 +125,8 @@ func serve[T, Reply any](s *server, route Route, f Handler[T, Reply]) http.Handl
 			return
 		}
 		c := Request[T]{From: conn.hello}
-		cluster := s.cluster()
-		member := cluster != "" && c.From.Cluster == cluster
-		c.Forwarded = member && r.Header.Get(headerForwarded) != "" // only members may call for others
-		if route.Members && !member {
-			reply(w, http.StatusForbidden, Refuse(fsm.CodeNoLeader, "not a member of this cluster"))
+		c.Forwarded = c.From.Cluster != "" && r.Header.Get(headerForwarded) != "" // only members may call for others
+		if (route.Members || c.Forwarded) && !s.admitMember(w, r, c.From) {
 			return
 		}
 		select {

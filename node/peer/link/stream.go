@@ -91,8 +91,7 @@ func (l *Link) closeDistrustedStreams() {
 // acceptStream hands the connection of a member to the handler that it names.
 func (l *Link) acceptStream(w http.ResponseWriter, r *http.Request) {
 	peer, ok := r.Context().Value(connKey{}).(*peerConn)
-	if cluster := l.config.Cluster(); !ok || cluster == "" || peer.hello.Cluster != cluster {
-		reply(w, http.StatusForbidden, Refuse(fsm.CodeNoLeader, "not a member of this cluster"))
+	if !ok || !l.server.admitMember(w, r, peer.hello) {
 		return
 	}
 	handler := l.config.Streams[r.PathValue("name")]
@@ -112,6 +111,7 @@ func (l *Link) acceptStream(w http.ResponseWriter, r *http.Request) {
 	conn.SetDeadline(time.Time{})
 	slowKeepAlive(peer.Conn)
 	if _, err := io.WriteString(conn, streamAccepted); err == nil {
-		handler(peer.hello.Source, conn)
+		from := peer.hello.Source
+		handler(from, memberStream{conn, func() error { return l.server.checkMember(l.config.Life, from) }})
 	}
 }
