@@ -110,15 +110,25 @@ func parseTokens(b []byte) ([]token, error) {
 		hash, err := hex.DecodeString(row.SHA256)
 		switch {
 		case row.Name == "":
-			return nil, fmt.Errorf("entry %d: name is missing", i+1)
+			return nil, tokenProblem(b, i, "name", "is missing")
 		case !ok:
-			return nil, fmt.Errorf("entry %d: role must be read, operate or admin", i+1)
+			return nil, tokenProblem(b, i, "role", "must be read, operate or admin")
 		case err != nil || len(hash) != sha256.Size:
-			return nil, fmt.Errorf("entry %d: sha256 must be 64 hexadecimal digits", i+1)
+			return nil, tokenProblem(b, i, "sha256", "must be 64 hexadecimal digits")
 		}
 		tokens[i] = token{name: row.Name, role: role, hash: [sha256.Size]byte(hash)}
 	}
 	return tokens, nil
+}
+
+// tokenProblem names the line of a field in entry i of a tokens file. If the field is absent, it names the entry's line.
+func tokenProblem(file []byte, i int, field, text string) error {
+	places := yamlfile.Places{}
+	for _, e := range yamlfile.Entries(file) {
+		places[e.Key] = e.Line
+	}
+	line := places.Find(fmt.Sprintf("[%d].%s", i, field))
+	return &yamlfile.Problem{Line: line, Text: fmt.Sprintf("entry %d: %s %s", i+1, field, text)}
 }
 
 // findToken looks up a presented token. It compares hashes, all of them, in constant time.

@@ -43,7 +43,8 @@ type Config struct {
 	Registry     registry.Config `yaml:"registry"`
 	Log          LogConfig       `yaml:"log"`
 
-	origins []origin // filled by Load
+	origins   []origin // filled by Load
+	emptyPath bool     // the name of the file was given, but empty
 }
 
 // ShutdownConfig says how a gateway stops, by signal or by a drain.
@@ -121,6 +122,7 @@ func Load(path string, environ []string) (Config, error) {
 		}
 		c.recordFile(path, text)
 	}
+	c.emptyPath = path == "" && slices.Contains(environ, "TURNOUT_CONFIG=")
 	if err := c.overlay(environ); err != nil {
 		return c, err
 	}

@@ -1,8 +1,6 @@
 package node
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -38,13 +36,44 @@ func isWithin(key, section string) bool {
 // origin says where a key was set.
 type origin struct {
 	yamlfile.Entry
-	place string // a file with its line, or a variable
+	place   string // a file with its line, or a variable
+	inFile  bool
+	printed bool // an empty default, as config show of an older release wrote it
 }
 
 func (c *Config) recordFile(path string, text []byte) {
-	for _, e := range yamlfile.Entries(text) {
-		c.origins = append(c.origins, origin{e, fmt.Sprintf("%s: line %d", path, e.Line)})
+	entries := yamlfile.Entries(text)
+	shown := isShownConfig(entries)
+	for _, e := range entries {
+		c.origins = append(c.origins, origin{e, fmt.Sprintf("%s: line %d", path, e.Line), true, shown && isPrintedDefault(e)})
 	}
+}
+
+// shownKeys are in every output of config show from the releases that printed empty keys. People rarely write them all.
+var shownKeys = strings.Fields(`zone max_connect_bytes strict max_attempts dial_timeout connack_timeout tls_handshakes
+	defer_accept api.insecure api.metrics_public peer.advertise peer.gossip_advertise peer.insecure
+	bootstrap.unknown.cluster`)
+
+// isShownConfig reports whether a file is the saved output of such a config show.
+func isShownConfig(entries []yamlfile.Entry) bool {
+	for _, key := range shownKeys {
+		if !slices.ContainsFunc(entries, func(e yamlfile.Entry) bool { return e.Key == key }) {
+			return false
+		}
+	}
+	return true
+}
+
+// isPrintedDefault reports whether an empty key is spelled as config show did it. An empty client_ca_file never
+// counts: it may as well come from a template, and then it admits devices without a certificate.
+func isPrintedDefault(e yamlfile.Entry) bool {
+	switch key := listIndex.ReplaceAllString(e.Key, "[]"); {
+	case key == "listeners[].tls" || key == "listeners[].forwarded":
+		return e.Text == "null"
+	case key == "listeners[].tls.client_ca_file" || strings.HasSuffix(key, "[]"):
+		return false
+	}
+	return !e.Null && e.Text == ""
 }
 
 // recordVariable notes a variable that sets key. text is the YAML document that the variable stands for.
@@ -55,50 +84,22 @@ func (c *Config) recordVariable(name, key string, text []byte) {
 			return replaced || strings.HasPrefix(old.Key, e.Key+"[") // lists are replaced as a whole
 		})
 		if isWithin(e.Key, key) {
-			c.origins = append(c.origins, origin{e, name})
+			c.origins = append(c.origins, origin{Entry: e, place: name})
 		}
 	}
 }
 
 // MissingValues names the keys that protect access or locate data, and that [Load] found without a value.
 func (c *Config) MissingValues() (out []string) {
+	if c.emptyPath {
+		out = append(out, "--config or TURNOUT_CONFIG has no value, so no configuration file is read; "+
+			"give it a value or remove it")
+	}
 	for _, o := range c.origins {
-		if o.Empty && isGuarded(o.Key) {
+		if o.Empty && !o.printed && isGuarded(o.Key) {
 			out = append(out, fmt.Sprintf("%s: %s has no value, although it protects access or locates data; "+
 				"give it a value or remove it", o.place, o.Key))
 		}
 	}
 	return out
-}
-
-// locate puts the line or variable of the key in front of each line of an error.
-func (c *Config) locate(err error) error {
-	if err == nil || len(c.origins) == 0 {
-		return err
-	}
-	lines := strings.Split(err.Error(), "\n")
-	for i, line := range lines {
-		if place := c.findPlace(line); place != "" {
-			lines[i] = place + ": " + line
-		}
-	}
-	return errors.New(strings.Join(lines, "\n"))
-}
-
-// findPlace looks for the key that begins a message, then for a file that it names, then for the key's section.
-func (c *Config) findPlace(message string) string {
-	key, _, _ := strings.Cut(strings.Replace(message, "bootstrap: invalid: ", "bootstrap.", 1), ":")
-	var exact, file, section string
-	for _, o := range c.origins {
-		switch {
-		case o.Key == key:
-			exact = o.place
-		case isWithin(key, o.Key):
-			section = o.place
-		case strings.Contains(o.Key, "_file") && !o.Empty && strings.Contains(message, " "+o.Text+":") &&
-			isWithin(o.Key, "listeners") == strings.HasPrefix(message, "listener "):
-			file = cmp.Or(file, o.place)
-		}
-	}
-	return cmp.Or(exact, file, section)
 }

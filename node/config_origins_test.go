@@ -1,6 +1,7 @@
 package node
 
 import (
+	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -45,6 +46,7 @@ func TestMissingValuesAndLines(t *testing.T) {
 		{"api: {tokens_file: x}", "TURNOUT_API__TOKENS_FILE=", "TURNOUT_API__TOKENS_FILE: api.tokens_file has no"},
 		{"api: {tokens_file: }", "TURNOUT_API__TOKENS_FILE=x", ""},
 		{"api:\nzone:\n", "TURNOUT_API__TOKENS_FILE=x", ""},
+		{"listeners:\n- ~\n- {name: a, address: x}\n", "", "line 3: listeners[0].address"},
 		{"log:\n  level: loud\n", "", "line 2: log.level: must be"},
 		{"bootstrap:\n  unknown: {policy: x}\n", "", "line 2: bootstrap"},
 	} {
@@ -55,6 +57,31 @@ func TestMissingValuesAndLines(t *testing.T) {
 		}
 		if !strings.Contains(got, tc.want) || tc.want == "" && got != "" {
 			t.Errorf("%q with %q: got %q, want %q", tc.file, tc.env, got, tc.want)
+		}
+	}
+}
+
+// Released versions printed every key in config show. The files are their output.
+func TestSavedConfigShow(t *testing.T) {
+	for _, release := range []string{"8ce4dff", "71954ad"} {
+		text, err := os.ReadFile("testdata/shown-" + release + ".yaml")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, tc := range []struct {
+			old, new string
+			want     int
+		}{
+			{"", "", 0},
+			{`tokens_file: ""`, "tokens_file:", 1},
+			{"tls: null", "tls:", 1},
+			{"join: []", `join: [~]`, 1},
+			{"client_ca_file: ca.pem", `client_ca_file: ""`, 1},
+		} {
+			c, err := Load(write(t, strings.Replace(string(text), tc.old, tc.new, 1)), nil)
+			if got := c.MissingValues(); err != nil || len(got) != tc.want {
+				t.Errorf("%s with %q: got %q, %v; want %d warnings", release, tc.new, got, err, tc.want)
+			}
 		}
 	}
 }

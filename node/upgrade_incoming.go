@@ -57,7 +57,7 @@ func (in *incoming) checkConfig() (terms []byte, err error) {
 	for _, l := range c.Listeners {
 		errs = append(errs, sockets.CheckAddress("listener/"+l.Name, l.Address))
 	}
-	return proxy.HandOverTerms(c.Config), errors.Join(errs...)
+	return proxy.HandOverTerms(c.Config), c.LocateError(errors.Join(errs...))
 }
 
 func (in *incoming) loadData(ctx context.Context, data []byte, parts net.Conn) error {

@@ -5,9 +5,11 @@
 package fleetfile
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -79,6 +81,26 @@ func (f *File) Locate(key string) string {
 
 func (f *File) newProblem(key, text string) error {
 	return &yamlfile.Problem{Line: f.places.Find(key), Text: key + " " + text}
+}
+
+// MissingValues names the keys that protect or locate a cluster, and that the file leaves blank.
+func (f *File) MissingValues() (out []string) {
+	for _, name := range slices.Sorted(maps.Keys(f.Fleet.Clusters)) {
+		spec := f.Fleet.Clusters[name]
+		tls, channel := cmp.Or(spec.TLS, &client.UpstreamTLS{}), cmp.Or(spec.Channel, &client.ChannelSpec{})
+		values := map[string]string{
+			"credential": spec.Credential, "management_ca": spec.ManagementCA, "proxy_protocol": spec.ProxyProtocol,
+			"tls.ca": tls.CA, "tls.cert": tls.Cert, "tls.key": tls.Key, "tls.server_name": tls.ServerName,
+			"channel.url": channel.URL, "channel.ca": channel.CA, "channel.credential": channel.Credential,
+			"channel.reply_credential": channel.ReplyCredential, "management_urls": strings.Join(spec.ManagementURLs, ""),
+		}
+		for _, field := range slices.Sorted(maps.Keys(values)) {
+			if key := "clusters." + name + "." + field; f.places[key] > 0 && strings.TrimSpace(values[field]) == "" {
+				out = append(out, f.newProblem(key, "has no value, so its default applies; give it a value or remove it").Error())
+			}
+		}
+	}
+	return out
 }
 
 // CheckConditions refuses conditions of rules that do not mean what they look like. It never changes one. Unusual

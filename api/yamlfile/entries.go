@@ -12,10 +12,12 @@ type Entry struct {
 	Key   string // such as listeners[0].tls
 	Line  int
 	Text  string // of a single value
+	Null  bool   // nothing at all, ~ or null
 	Empty bool   // null, blank text, or a list or section with nothing in it
 }
 
 // Entries lists the keys of a text that [Decode] has accepted, parents first. It follows aliases and merges.
+// [Decode] drops the null items of a list, so such an item has the same index as the next one.
 func Entries(text []byte) []Entry {
 	var doc yaml.Node
 	text, err := plainText(text)
@@ -35,15 +37,20 @@ func followAlias(n *yaml.Node) *yaml.Node {
 func listEntry(n *yaml.Node, key string, line int) []Entry {
 	n = followAlias(n)
 	below := listChildren(n, key, map[string]bool{})
-	empty := n.ShortTag() == "!!null" || len(below) == 0 && strings.TrimSpace(n.Value) == ""
-	return append([]Entry{{key, line, n.Value, empty}}, below...)
+	null := n.ShortTag() == "!!null"
+	empty := null || len(below) == 0 && strings.TrimSpace(n.Value) == ""
+	return append([]Entry{{key, line, n.Value, null, empty}}, below...)
 }
 
 // listChildren skips the keys in given, because a section's own keys win over merged ones.
 func listChildren(n *yaml.Node, path string, given map[string]bool) (out []Entry) {
 	if n = followAlias(n); n.Kind == yaml.SequenceNode {
-		for i, item := range n.Content {
-			out = append(out, listEntry(item, fmt.Sprintf("%s[%d]", path, i), item.Line)...)
+		i := 0
+		for _, item := range n.Content {
+			entries := listEntry(item, fmt.Sprintf("%s[%d]", path, i), item.Line)
+			if out = append(out, entries...); !entries[0].Null {
+				i++
+			}
 		}
 		return out
 	}

@@ -72,6 +72,9 @@ static nodes and rules are removed only with --prune.`,
 		if err != nil {
 			return err
 		}
+		for _, text := range file.MissingValues() {
+			fmt.Fprintf(a.stderr, "turnout: apply: warning: %s\n", oneLine(text))
+		}
 		if s := file.Fleet.Settings; s != nil {
 			s.Force = *changeIdentity
 		}

@@ -94,7 +94,13 @@ func (a *app) configFlags(c *cobra.Command) (load func() (node.Config, error)) {
 	f.BoolVar(&k.autoTLS, "auto-tls", false, "create an authority, so that gateways can be invited (peer.auto_tls)")
 	f.StringVar(&k.inviteFile, "invite-file", "", "`FILE` with an invite, or use TURNOUT_INVITE (peer.invite_file)")
 	f.StringVar(&k.logLevel, "log-level", "", "`LEVEL`: debug, info, warn or error (log.level)")
-	return func() (node.Config, error) { return node.Load(k.file, overlay(a.environ, k.assignments(f.Changed))) }
+	return func() (node.Config, error) {
+		assignments := k.assignments(f.Changed)
+		if f.Changed("config") { // so that Load notices an empty one
+			assignments = append(assignments, "TURNOUT_CONFIG="+k.file)
+		}
+		return node.Load(k.file, overlay(a.environ, assignments))
+	}
 }
 
 // assignments returns one TURNOUT_… assignment for every key whose flag was given, which changed reports. Values are written as JSON, which YAML
@@ -168,7 +174,7 @@ func (a *app) runGateway(
 		Process: a.process,
 	})
 	if err != nil {
-		return nil, a.refuseTakeOver(err)
+		return nil, a.refuseTakeOver(cfg.LocateError(err))
 	}
 
 	var heap sync.WaitGroup
@@ -190,7 +196,7 @@ func (a *app) runGateway(
 				err = fmt.Errorf("%w; another program has this port: stop it, or change the address in the configuration", err)
 			}
 			if err != nil {
-				return nil, errors.Join(err, stop.close(n, nil, signals))
+				return nil, errors.Join(cfg.LocateError(err), stop.close(n, nil, signals))
 			}
 			serving, opened = true, nil
 			a.process.ReportServing()

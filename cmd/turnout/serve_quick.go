@@ -68,7 +68,7 @@ func (a *app) configureServe(
 		}
 	}
 	err = cfg.PrepareTLS(ctx, a.environ)
-	return cfg, err
+	return cfg, cfg.LocateError(err)
 }
 
 // isQuickStart reports whether the gateway is set up by flags alone, now or at an earlier start. It then has to work

@@ -57,6 +57,9 @@ func load(t *testing.T, text string, environ ...string) node.Config {
 	if err != nil {
 		t.Fatal(err)
 	}
+	for _, text := range cfg.MissingValues() {
+		t.Error(text)
+	}
 	return cfg
 }
 
