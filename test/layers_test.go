@@ -87,15 +87,17 @@ var rooms = map[string]room{
 	"test/webhook":       {nil, "the official SDKs as receivers; test files only"},
 	"test/integration":   {nil, "real processes, seen from outside only"},
 
-	"node/upstream/emqx4":    {[]string{"fsm", "node/upstream/driver"}, "one product's API"},
-	"node/upstream/rabbitmq": {[]string{"fsm", "node/upstream/driver"}, "one product's API"},
-	"node/upstream/vernemq":  {[]string{"fsm", "node/upstream/driver"}, "one product's API"},
+	"node/upstream/emqx4":    {[]string{"fsm", "node/upstream/driver", "node/upstream/internal/census"}, "one product's API"},
+	"node/upstream/rabbitmq": {[]string{"fsm", "node/upstream/driver", "node/upstream/internal/census"}, "one product's API"},
+	"node/upstream/vernemq":  {[]string{"fsm", "node/upstream/driver", "node/upstream/internal/census"}, "one product's API"},
 	"node/upstream/dns":      {[]string{"fsm", "node/upstream/driver"}, "it reads records, and probes nothing"},
 	"node/adopt": {[]string{"fsm", "api/client", "node/upstream/driver", "proxy/mqtt", "proxy/route"},
 		"it makes device keys as a listener does, and knows no broker product"},
 
+	"node/upstream/internal/census": {[]string{"fsm", "node/upstream/driver"}, "it counts clients, and knows no product"},
+
 	"node/upstream/driver": {[]string{"fsm", "proxy/cause", "proxy/dial", "proxy/textfile"}, "what all broker products share; it knows none of them"},
-	"node/upstream/emqx":   {[]string{"fsm", "node/upstream/driver"}, "one product's API; polling and commands are the same for all"},
+	"node/upstream/emqx":   {[]string{"fsm", "node/upstream/driver", "node/upstream/internal/census"}, "one product's API; polling and commands are the same for all"},
 
 	"proxy/application":         {[]string{"fsm", "proxy/application/packet", "proxy/application/preface", "proxy/cause", "proxy/listen", "proxy/mqtt", "proxy/proxyheader", "proxy/route"}, "where devices are and how gateways talk is behind interfaces"},
 	"proxy/application/packet":  {[]string{"proxy/mqtt"}, "packets, whoever sends them"},

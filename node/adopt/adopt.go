@@ -10,6 +10,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -67,7 +68,23 @@ func (a *Adopter) AdoptPage(ctx context.Context, c *fsm.Cluster, r client.AdoptR
 		total.Add(part)
 	}
 	total.NextCursor, total.Warnings = page.Next, page.Warnings
+	if page.Next == "" {
+		total.Warnings = warnOfSuspectNodes(total.Warnings, c.Nodes)
+	}
 	return total, nil
+}
+
+// warnOfSuspectNodes adds the nodes that the driver has not warned of. A node that the brokers no longer list is
+// missing from their totals too, so only the stored members show the gap.
+func warnOfSuspectNodes(warnings []string, nodes []fsm.Node) []string {
+	for _, n := range nodes {
+		subject := fmt.Sprintf("node %s ", n.Name)
+		isNamed := slices.ContainsFunc(warnings, func(w string) bool { return strings.HasPrefix(w, subject) })
+		if n.State == fsm.NodeSuspect && !isNamed {
+			warnings = append(warnings, subject+"is suspect, so its sessions may be missing; adopt again when it is back")
+		}
+	}
+	return warnings
 }
 
 const importHint = `"turnout device import" takes a list of devices`

@@ -17,13 +17,14 @@ import (
 // scene is the tables, and the brokers of the cluster west.
 type scene struct {
 	*tables.Tables
-	clients []driver.ListedClient
+	clients  []driver.ListedClient
+	warnings []string
 }
 
 func (*scene) Barrier(context.Context) (uint64, error) { return 0, nil }
 
 func (s *scene) ListClients(context.Context, string) (driver.ClientPage, error) {
-	return driver.ClientPage{Clients: s.clients}, nil
+	return driver.ClientPage{Clients: s.clients, Warnings: s.warnings}, nil
 }
 
 func newScene(t *testing.T, policy fsm.Policy) *scene {
@@ -127,5 +128,20 @@ func TestFailedWriteIsNotCounted(t *testing.T) {
 	s.Refuse(fsm.ErrNoLeader)
 	if got, err := s.adoptClients("x@b", false); !errors.Is(err, fsm.ErrNoLeader) || got.Recorded > 0 {
 		t.Errorf("%+v, %v", got, err)
+	}
+}
+
+// A node that the brokers no longer list is missing from their totals too.
+func TestAdoptionWarnsOfSuspectNodes(t *testing.T) {
+	s := newScene(t, fsm.Policy{Kind: fsm.PolicyWeighted})
+	s.warnings = []string{"node b is stopped"}
+	west := *s.Topology().Cluster("west")
+	west.Nodes = []fsm.Node{
+		{Name: "a", State: fsm.NodeUp}, {Name: "b", State: fsm.NodeSuspect}, {Name: "c", State: fsm.NodeSuspect},
+	}
+	a := Adopter{Tables: s.Tables.Tables, Log: s, Lister: func(*fsm.Cluster) driver.ClientLister { return s }}
+	got, err := a.AdoptPage(t.Context(), &west, client.AdoptRequest{})
+	if w := got.Warnings; err != nil || len(w) != 2 || w[0] != s.warnings[0] || !strings.HasPrefix(w[1], "node c is suspect") {
+		t.Errorf("got %q, %v", w, err)
 	}
 }

@@ -3,6 +3,7 @@ package emqx
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
+	"github.com/turnout-mqtt/turnout/node/upstream/internal/census"
 )
 
 const (
@@ -18,9 +20,32 @@ const (
 	scanPrefix = "scan:"
 )
 
-// ListClients implements driver.ClientLister. It prefers /clients_v2 (since 5.7), because numbered pages
-// shift when clients leave.
+// ListClients implements driver.ClientLister.
 func (d restAPI) ListClients(ctx context.Context, cursor string) (driver.ClientPage, error) {
+	return census.Lister{
+		URLs: d.spec.ManagementURLs, ReadPage: d.readPage, ReadTotals: d.readTotals,
+		Advice: "check that the credential may see all clients, and adopt again",
+	}.ListClients(ctx, cursor)
+}
+
+func (d restAPI) readTotals(ctx context.Context, raw string) (census.Totals, error) {
+	var nodes []struct {
+		Node        fsm.NodeName
+		Connections json.Number // includes offline sessions; a stopped node has none
+	}
+	res, err := d.sendRequest(ctx, raw, http.MethodGet, "/nodes", nil)
+	if err := cmp.Or(err, res.Decode(&nodes)); err != nil {
+		return nil, err
+	}
+	totals := census.Totals{}
+	for _, n := range nodes {
+		totals[n.Node] = census.ParseCount(n.Connections)
+	}
+	return totals, nil
+}
+
+// readPage prefers /clients_v2 (since 5.7), because numbered pages shift when clients leave.
+func (d restAPI) readPage(ctx context.Context, cursor string) (driver.ClientPage, error) {
 	query := url.Values{"limit": {strconv.Itoa(clientsPerPage)}}
 	position, scanning := strings.CutPrefix(cursor, scanPrefix)
 	if scanning {

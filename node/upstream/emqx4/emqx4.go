@@ -4,12 +4,14 @@ package emqx4
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"strconv"
 	"strings"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
+	"github.com/turnout-mqtt/turnout/node/upstream/internal/census"
 )
 
 const clientsPerPage = 1000
@@ -66,8 +68,30 @@ func (d *restAPI) listNodes(ctx context.Context, raw string) (members []driver.M
 	return members, nil
 }
 
-// ListClients implements driver.ClientLister. EMQX 4.0 lists only the clients of the node that answers.
-func (d *restAPI) ListClients(ctx context.Context, cursor string) (page driver.ClientPage, err error) {
+// ListClients implements driver.ClientLister.
+func (d *restAPI) ListClients(ctx context.Context, cursor string) (driver.ClientPage, error) {
+	return census.Lister{
+		URLs: d.api.Spec.ManagementURLs, ReadPage: d.readPage, ReadTotals: d.readTotals,
+		Advice: "EMQX 4.0 lists only the node that answers; with a later version, adopt again",
+	}.ListClients(ctx, cursor)
+}
+
+func (d *restAPI) readTotals(ctx context.Context, raw string) (census.Totals, error) {
+	var reply envelope[struct {
+		Node        fsm.NodeName
+		Connections json.Number // includes offline sessions; a node that does not reply has none
+	}]
+	if err := cmp.Or(d.api.Get(ctx, raw, "/nodes", &reply), reply.checkCode()); err != nil {
+		return nil, err
+	}
+	totals := census.Totals{}
+	for _, n := range reply.Data {
+		totals[n.Node] = census.ParseCount(n.Connections)
+	}
+	return totals, nil
+}
+
+func (d *restAPI) readPage(ctx context.Context, cursor string) (page driver.ClientPage, err error) {
 	number, err := driver.ParsePageNumber(cursor)
 	if err != nil {
 		return page, err

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -45,62 +45,53 @@ func (d *restAPI) ListClients(ctx context.Context, cursor string) (page driver.C
 	return page, err
 }
 
+type queue struct {
+	Name       string
+	Node       fsm.NodeName
+	Consumers  int
+	AutoDelete bool `json:"auto_delete"`
+	Exclusive  bool
+}
+
+// listOfflineSessions lists a session with two queues once, at its QoS 1 queue.
 func (d *restAPI) listOfflineSessions(ctx context.Context, cursor string) (page driver.ClientPage, err error) {
-	queues, next, err := readPage[struct {
-		Name       string
-		Node       fsm.NodeName
-		Consumers  int
-		AutoDelete bool `json:"auto_delete"`
-		Exclusive  bool
-	}](ctx, &d.api, queuesPath, cursor)
-	hasQoS1 := map[string]bool{}
-	for _, q := range queues {
-		if base, ok := strings.CutSuffix(q.Name, "qos1"); ok {
-			hasQoS1[base] = true
-		}
+	queues, next, err := readPage[queue](ctx, &d.api, queuesPath, cursor)
+	var following []queue
+	if err == nil && next != "" && mayEndWithinSession(queues) {
+		following, _, err = readPage[queue](ctx, &d.api, queuesPath, next)
+	}
+	if err != nil {
+		return page, err
+	}
+	exists := map[string]bool{}
+	for _, q := range slices.Concat(queues, following) {
+		exists[q.Name] = true
 	}
 	for _, q := range queues {
 		rest, isSession := strings.CutPrefix(q.Name, sessionQueuePrefix)
-		id, isLasting := strings.CutSuffix(rest, "qos1")
-		if !isLasting {
-			id, isLasting = strings.CutSuffix(rest, "qos0")
-			isLasting = isLasting && !hasQoS1[sessionQueuePrefix+id]
+		id, isMain := strings.CutSuffix(rest, "qos1")
+		if !isMain {
+			id, isMain = strings.CutSuffix(rest, "qos0")
+			isMain = isMain && !exists[sessionQueuePrefix+id+"qos1"]
 		}
-		if isSession && isLasting && q.Consumers == 0 && !q.AutoDelete && !q.Exclusive {
+		if isSession && isMain && q.Consumers == 0 && !q.AutoDelete && !q.Exclusive {
 			page.Clients = append(page.Clients, driver.ListedClient{ID: id, Node: q.Node, UsernameUnknown: true})
 		}
 	}
 	if next != "" {
 		page.Next = queuesCursor + next
-	} else if err == nil {
-		page.Warnings = d.checkHiddenQueues(ctx)
+	} else {
+		page.Warnings = d.checkTotals(ctx)
 	}
-	return page, err
+	return page, nil
 }
 
-// checkHiddenQueues compares the queues that the user may list with the broker's total. RabbitMQ leaves out the queues
-// of virtual hosts in which the user has no permission, and gives no error.
-func (d *restAPI) checkHiddenQueues(ctx context.Context) []string {
-	var overview struct {
-		Totals struct{ Queues *int } `json:"object_totals"`
-	}
-	var visible struct {
-		Count *int `json:"total_count"`
-	}
-	res, err := d.api.GetList(ctx, "/overview")
-	if err = cmp.Or(err, res.Decode(&overview)); err == nil {
-		res, err = d.api.GetList(ctx, "/queues?columns=name&page_size=1&page=1")
-		err = cmp.Or(err, res.Decode(&visible))
-	}
-	const advice = "give the user a permission in each virtual host (an empty one is enough), and adopt again"
-	switch total := overview.Totals.Queues; {
-	case err != nil || total == nil || visible.Count == nil:
-		return []string{"RabbitMQ did not report its number of queues, so offline sessions may be missing; " + advice}
-	case *visible.Count < *total:
-		return []string{fmt.Sprintf("RabbitMQ lists only %d of its %d queues, so offline sessions may be missing; %s",
-			*visible.Count, *total, advice)}
-	}
-	return nil
+// mayEndWithinSession reports whether the next page may have the QoS 1 queue for a QoS 0 queue of this page. The list
+// is sorted by name, so every name between the two begins with the name of the QoS 0 queue.
+func mayEndWithinSession(queues []queue) bool {
+	return slices.ContainsFunc(queues, func(q queue) bool {
+		return strings.HasSuffix(q.Name, "qos0") && strings.HasPrefix(queues[len(queues)-1].Name, q.Name)
+	})
 }
 
 // readPage reads one page of the largest size that RabbitMQ allows.

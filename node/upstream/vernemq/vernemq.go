@@ -9,10 +9,15 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
+	"github.com/turnout-mqtt/turnout/node/upstream/internal/census"
 )
 
-// maxNodeSessions is the limit of "session show", which applies to each node.
-const maxNodeSessions = 500_000
+const (
+	// maxNodeSessions is the limit of "session show", which applies to each node.
+	maxNodeSessions = 500_000
+	// rowTimeoutMillis is how long "session show" waits for a session before it omits it. The default is 100.
+	rowTimeoutMillis = 500
+)
 
 type restAPI struct{ api driver.API }
 
@@ -57,8 +62,16 @@ func (d *restAPI) listNodes(ctx context.Context, raw string) (members []driver.M
 	return members, nil
 }
 
-// ListClients implements driver.ClientLister. VerneMQ has no pages, so the first has all sessions.
-func (d *restAPI) ListClients(ctx context.Context, cursor string) (page driver.ClientPage, err error) {
+// ListClients implements driver.ClientLister.
+func (d *restAPI) ListClients(ctx context.Context, cursor string) (driver.ClientPage, error) {
+	return census.Lister{
+		URLs: d.api.Spec.ManagementURLs, ReadPage: d.readPage, ReadTotals: d.readTotals,
+		Advice: "VerneMQ omits sessions that do not answer within its row timeout, so adopt again when it is less busy",
+	}.ListClients(ctx, cursor)
+}
+
+// readPage returns all sessions, because VerneMQ has no pages.
+func (d *restAPI) readPage(ctx context.Context, cursor string) (page driver.ClientPage, err error) {
 	if cursor != "" {
 		return page, driver.ErrCursor
 	}
@@ -68,7 +81,8 @@ func (d *restAPI) ListClients(ctx context.Context, cursor string) (page driver.C
 		Node     fsm.NodeName
 		Online   bool `json:"is_online"`
 	}]
-	path := fmt.Sprintf("/session/show?--client_id&--user&--node&--is_online&--limit=%d", maxNodeSessions)
+	path := fmt.Sprintf("/session/show?--client_id&--user&--node&--is_online&--limit=%d&--rowtimeout=%d",
+		maxNodeSessions, rowTimeoutMillis)
 	res, err := d.api.GetList(ctx, path)
 	if err := cmp.Or(err, res.Decode(&reply), reply.checkType()); err != nil {
 		return page, err
