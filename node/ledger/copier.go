@@ -14,6 +14,7 @@ import (
 const (
 	maxCopies    = 8192                   // at the same time; the others fail, and are tried at the next CONNECT
 	copyAttempts = 3                      // in one connection of the device
+	dropAttempts = 30                     // instead, while a broker drops writes at its rate limit
 	copyPause    = 2 * time.Second        // between two of them
 	holdWait     = 300 * time.Millisecond // a silent gateway must not delay the device
 	targetWait   = 3 * time.Second
@@ -118,13 +119,17 @@ func (c *copier) removeJob(job *copyJob) {
 func (c *copier) runJob(job *copyJob) {
 	defer c.removeJob(job)
 	var report retained.Report
-	for attempt := range copyAttempts {
+	for attempt, limit := 0, copyAttempts; attempt < limit; attempt++ {
 		if attempt > 0 && (!pause(job.ctx, copyPause+rand.N(copyPause)) || !c.isAtTarget(job)) {
 			break
 		}
 		var proven bool
+		if report, proven = c.attemptCopy(job, attempt == 0); report.Dropped {
+			limit = dropAttempts
+			continue
+		}
 		// An unproven hold may have let a value slip to the old place. One more attempt fetches it.
-		if report, proven = c.attemptCopy(job, attempt == 0); report.Err == nil && (proven || attempt > 0) {
+		if report.Err == nil && (proven || attempt > 0) {
 			break
 		}
 	}

@@ -40,6 +40,7 @@ type world struct {
 	cutOff, gone atomic.Bool // the other gateway does not answer; the device has left
 	calls        atomic.Int32
 	listed       *driver.Subscribed
+	receipts     sync.Map // the retained.Message with the receipt of the device, by place
 
 	mu     sync.Mutex
 	stored map[fsm.Place]values
@@ -88,9 +89,16 @@ func (w *world) ListSubscriptions(context.Context, string) (*driver.Subscribed, 
 
 func (w *world) Exchange(ctx context.Context, at fsm.Place, r retained.Request) (retained.Listing, error) {
 	for _, m := range r.Publish {
-		w.store(at, values{strings.TrimPrefix(m.Topic, prefix): m.Payload})
+		if topic, ofDevice := strings.CutPrefix(m.Topic, prefix); ofDevice {
+			w.store(at, values{topic: m.Payload})
+		} else {
+			w.receipts.Store(at, m)
+		}
 	}
 	l := retained.Listing{Messages: map[string]retained.Message{}}
+	if m, ok := w.receipts.Load(at); ok && slices.Contains(r.Filters, m.(retained.Message).Topic) {
+		l.Messages[m.(retained.Message).Topic] = m.(retained.Message)
+	}
 	w.mu.Lock()
 	for topic, payload := range w.stored[at] {
 		if topic = prefix + topic; slices.Contains(r.Filters, topic) || slices.Contains(r.Filters, prefix+"#") {

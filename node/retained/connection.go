@@ -3,7 +3,6 @@ package retained
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -15,20 +14,11 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
-// The markers are two retained messages that gateways leave at a broker.
-const (
-	endMarker      = "turnout/retained/end"
-	wildcardMarker = "turnout/retained/wildcard/probe"
-	wildcardFilter = "turnout/retained/wildcard/#"
-)
-
 const (
 	answerWait = 3 * time.Second        // for the next packet
 	quietTime  = 100 * time.Millisecond // ends a listing at a broker that denies the markers
 	keepAlive  = 60                     // seconds; longer than a connection is idle
 )
-
-var errMarkerDenied = errors.New("the broker denies the topic " + endMarker)
 
 // connection is a clean session at a broker, used by one goroutine.
 type connection struct {
@@ -40,10 +30,13 @@ type connection struct {
 	window  int // publishes in flight
 	lastID  uint16
 	awaited map[uint16]func(packet.Ack)
+	opened  time.Time
 
-	hasMarker, listsWildcards bool
-	batch                     []*call // gets the messages that arrive
-	ended                     bool    // the end marker has arrived
+	marker         string  // the topic of this connection's end marker; empty if the broker denies markers
+	listsWildcards bool    // the broker sends retained messages for a filter with a wildcard
+	groupSize      int     // the most calls that share a listing
+	watching       []*call // the calls that look for the echoes of their publishes
+	listing        *runningListing
 }
 
 // openConnection takes over the socket, and closes it when life ends.
@@ -52,6 +45,7 @@ func openConnection(life context.Context, socket net.Conn, login mqtt.Connect) (
 	c := &connection{
 		socket: socket, in: bufio.NewReader(socket), version: login.Version, out: mqtt.AppendConnect(nil, login),
 		awaited: map[uint16]func(packet.Ack){}, unwatch: context.AfterFunc(life, func() { _ = socket.Close() }),
+		opened: time.Now(), groupSize: maxBatch,
 	}
 	h, body, err := c.readPacket()
 	var ack mqtt.Connack
@@ -72,7 +66,11 @@ func openConnection(life context.Context, socket net.Conn, login mqtt.Connect) (
 // close does nothing for nil.
 func (c *connection) close() {
 	if c != nil {
-		c.out = append(c.out[:0], byte(mqtt.DISCONNECT)<<4, 0)
+		if c.out = c.out[:0]; c.marker != "" {
+			deletion := packet.Publish{Topic: []byte(c.marker), Retain: true}
+			c.out = deletion.Append(c.out, c.version)
+		}
+		c.out = append(c.out, byte(mqtt.DISCONNECT)<<4, 0)
 		_ = c.flush() // a courtesy
 		c.unwatch()
 		_ = c.socket.Close()
@@ -152,22 +150,16 @@ func (c *connection) receiveMessage(h packet.Header, body []byte) error {
 	if p.QoS > 0 {
 		c.out = mqtt.AppendAck(c.out, mqtt.PUBACK, p.ID)
 	}
-	if !p.Retain || len(p.Payload) == 0 {
-		return nil // a live message
-	}
 	m := Message{string(p.Topic), string(p.Payload), min(p.QoS, 1), string(p.Properties)}
-	if m.Topic == endMarker {
-		c.ended = true
-		return nil
-	}
-	for _, call := range c.batch {
-		if _, twice := call.listing.Messages[m.Topic]; twice || !matchesAny(call.Filters, m.Topic) {
-			continue
+	for _, call := range c.watching {
+		if slices.Contains(call.Filters, m.Topic) {
+			call.listing.readable = append(call.listing.readable, m.Topic)
 		}
-		if call.bytes += h.Length; call.bytes > MaxBytes || len(call.listing.Messages) == MaxMessages {
-			call.err = errTooLarge
-		} else {
-			call.listing.Messages[m.Topic] = m
+	}
+	if c.listing != nil {
+		c.listing.received++
+		if p.Retain && m.Payload != "" { // anything else is a live message
+			c.listing.addMessage(m, h.Length)
 		}
 	}
 	return nil
@@ -197,27 +189,14 @@ func (c *connection) sendFilters(t mqtt.PacketType, filters []string, denied fun
 	c.out = r.Append(c.out, c.version)
 }
 
-// probeMarkers finds out what the broker can list.
-func (c *connection) probeMarkers() error {
-	probe := &call{ctx: context.Background(), listing: Listing{Messages: map[string]Message{}}, Request: Request{
-		Publish: []Message{{Topic: endMarker, Payload: "1", QoS: 1}, {Topic: wildcardMarker, Payload: "1", QoS: 1}},
-		Filters: []string{wildcardFilter},
-	}}
-	c.hasMarker = true
-	if err := c.publishAll(probe); err != nil {
-		return err
-	}
-	if err := c.readUntil(c.isSettled); err != nil || probe.err != nil {
-		return errMarkerDenied
-	}
-	err := c.listAll([]*call{probe})
-	c.listsWildcards = len(probe.listing.Messages) > 0
-	return err
-}
-
 // exchange answers a batch. After an error, the connection is of no more use.
 func (c *connection) exchange(batch []*call) error {
+	defer func() { c.watching = nil }()
 	for _, call := range batch {
+		if call.watch {
+			c.watching = append(c.watching, call)
+			c.sendFilters(mqtt.SUBSCRIBE, call.Filters, func(string) {})
+		}
 		if err := c.publishAll(call); err != nil {
 			return err
 		}
@@ -227,7 +206,7 @@ func (c *connection) exchange(batch []*call) error {
 			return err
 		}
 	}
-	return c.listAll(batch)
+	return c.listInGroups(batch)
 }
 
 func (c *connection) publishAll(call *call) error {
@@ -252,38 +231,4 @@ func (c *connection) publishAll(call *call) error {
 		c.out = p.Append(c.out, c.version)
 	}
 	return nil
-}
-
-func (c *connection) listAll(batch []*call) (err error) {
-	c.batch, c.ended = batch, false
-	defer func() { c.batch = nil }()
-	var all []string
-	for _, call := range batch {
-		unlisted := func(filter string) { call.listing.Unlisted = append(call.listing.Unlisted, filter) }
-		for _, filter := range call.Filters {
-			if all = append(all, filter); !c.hasMarker || !c.listsWildcards && hasWildcard(filter) {
-				unlisted(filter)
-			}
-		}
-		if len(call.Filters) > 0 {
-			c.sendFilters(mqtt.SUBSCRIBE, call.Filters, unlisted)
-		}
-	}
-	switch denied := false; {
-	case len(all) == 0:
-		return nil
-	case c.hasMarker:
-		all = append(all, endMarker)
-		c.sendFilters(mqtt.SUBSCRIBE, []string{endMarker}, func(string) { denied = true })
-		if err = c.readUntil(func() bool { return denied || c.ended && c.isSettled() }); denied {
-			err = errMarkerDenied
-		}
-	default:
-		err = c.readUntil(func() bool { return c.isSettled() && errors.Is(c.awaitInput(quietTime), os.ErrDeadlineExceeded) })
-	}
-	if err != nil {
-		return err
-	}
-	c.sendFilters(mqtt.UNSUBSCRIBE, all, func(string) {}) // the next batch reads the answer
-	return c.flush()
 }

@@ -4,10 +4,12 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -29,12 +31,18 @@ func (m Message) digest() uint32 { return uint32(xxhash.Sum64String(m.Topic + "\
 type Request struct {
 	Publish []Message
 	Filters []string
+
+	watch bool // subscribe before publishing, to learn which of the topics the channel may read
 }
 
 // Listing answers a Request.
 type Listing struct {
 	Messages map[string]Message // by topic
 	Unlisted []string           // filters that may match more
+
+	readable  []string  // with Request.watch: the topics on which a message arrived
+	connected time.Time // the broker has been running since then
+	receipt   receipt   // set by Copy.listTopics
 }
 
 // Brokers answers requests. *Store is one.
@@ -49,6 +57,9 @@ type Report struct {
 	Unlisted  []string // filters and topics
 	Err       error    // with fsm.RetainedFailed
 	Outdated  []byte   // likewise; see fsm.LeftPlace
+	// Dropped says that a broker acknowledged a message without storing it, as EMQX does at its rate limit. A later run
+	// writes only what is still missing.
+	Dropped bool
 }
 
 // maxReported bounds the lists of a Report.
@@ -66,7 +77,7 @@ type Copy struct {
 	filters   []string
 	exact     []string // topics that the device subscribes to; some brokers list nothing for a wildcard
 	returning bool     // the device was at To before, so other values are to be expected there
-	mirror    bool     // From got all values of To, so a topic that it lacks was deleted
+	mirror    bool     // every copy since the device left To was complete
 	switched  atomic.Bool
 
 	stale     map[uint32]bool   // digests of values at From that a failed copy should have replaced
@@ -74,6 +85,9 @@ type Copy struct {
 	settled   map[string]uint32 // digest of the value at From that an earlier run has dealt with, by topic
 	present   map[string]bool   // topics that To has had; one that is missing now was deleted after the switch
 	conflicts []string
+
+	sourceRead     time.Time // when the last run that settled values had listed From
+	receiptDropped bool
 }
 
 // NewCopy returns a copy between two places of a device's session.
@@ -124,6 +138,7 @@ func (c *Copy) Run(ctx context.Context, brokers Brokers) Report {
 	slices.Sort(unlisted)
 	unlisted = slices.Compact(unlisted)
 	r := Report{Outcome: fsm.RetainedCopied, Conflicts: c.conflicts, Unlisted: unlisted[:min(len(unlisted), maxReported)]}
+	r.Dropped = errors.Is(err, errNotStored) || c.receiptDropped
 	switch {
 	case errors.Is(err, errTooLarge):
 		r.Outcome = fsm.RetainedTooLarge
@@ -141,6 +156,7 @@ func (c *Copy) Run(ctx context.Context, brokers Brokers) Report {
 }
 
 func (c *Copy) transfer(ctx context.Context, brokers Brokers) (unlisted []string, err error) {
+	c.receiptDropped = false
 	// The target comes first: its values must be known as outdated even if the source never answers.
 	target, err := c.listTopics(ctx, brokers, c.To, nil)
 	if err != nil {
@@ -153,46 +169,82 @@ func (c *Copy) transfer(ctx context.Context, brokers Brokers) (unlisted []string
 	if err != nil {
 		return nil, err
 	}
+	sourceRead := time.Now()
 	if c.switched.Load() || len(target.Unlisted) > 0 {
 		if target, err = c.listTopics(ctx, brokers, c.To, source.Messages); err != nil {
 			return nil, err
 		}
 		c.noteTarget(target)
 	}
-	write := Request{Publish: c.planWrites(source, target)}
-	for _, m := range write.Publish {
+	writes := c.planWrites(source, target)
+	for _, m := range writes {
 		c.outdated[m.digest()] = true
-		if m.Payload != "" {
-			write.Filters = append(write.Filters, m.Topic)
-		}
 	}
-	// Reading back finds an access rule that drops messages silently.
-	stored, err := brokers.Exchange(ctx, c.To, write)
+	result, err := storeMessages(ctx, brokers, c.To, writes, target.Messages)
 	if err != nil {
 		return nil, err
 	}
-	for topic, m := range source.Messages {
-		c.settled[topic] = m.digest()
+	c.noteWrites(source, writes, result)
+	c.sourceRead = sourceRead
+	if len(result.dropped) > 0 {
+		return nil, fmt.Errorf("store %.200q: %w", result.dropped[0], errNotStored)
 	}
-	for _, topic := range write.Filters {
-		if _, c.present[topic] = stored.Messages[topic]; !c.present[topic] {
-			unlisted = append(unlisted, topic)
-		}
+	if len(result.unreadable) == 0 && !slices.ContainsFunc(target.Unlisted, isExact) {
+		c.storeReceipt(ctx, brokers, source.receipt.addValues(source.Messages), target.receipt)
 	}
-	return append(unlisted, source.Unlisted...), nil
+	return append(result.unreadable, source.Unlisted...), nil
 }
 
-// listTopics lists the device's topics. If the broker cannot, it asks for each topic that is known by name.
-func (c *Copy) listTopics(ctx context.Context, b Brokers, at fsm.Place, known map[string]Message) (Listing, error) {
-	all, err := b.Exchange(ctx, at, Request{Filters: c.filters})
-	if err != nil || len(all.Unlisted) == 0 {
-		return all, err
+// noteWrites remembers what a later run need not write again.
+func (c *Copy) noteWrites(source Listing, writes []Message, result writeResult) {
+	for topic, m := range source.Messages {
+		if !slices.Contains(result.dropped, topic) {
+			c.settled[topic] = m.digest()
+		}
 	}
-	topics := slices.AppendSeq(slices.Clone(c.exact), maps.Keys(known))
-	slices.Sort(topics)
-	named, err := b.Exchange(ctx, at, Request{Filters: slices.Compact(topics)})
-	maps.Copy(all.Messages, named.Messages)
-	all.Unlisted = append(all.Unlisted, named.Unlisted...)
+	for _, m := range writes {
+		if !slices.Contains(result.dropped, m.Topic) {
+			c.present[m.Topic] = m.Payload != "" && !slices.Contains(result.unreadable, m.Topic)
+		}
+	}
+	for _, topic := range result.overtaken {
+		c.noteConflict(topic)
+	}
+}
+
+// storeReceipt does not fail the copy: without a receipt, a later return deletes nothing and reports conflicts.
+func (c *Copy) storeReceipt(ctx context.Context, brokers Brokers, next, old receipt) {
+	if next == old {
+		return
+	}
+	topic := nameReceipt(c.key)
+	result, _ := storeMessages(ctx, brokers, c.To, []Message{{Topic: topic, Payload: string(next), QoS: 1}},
+		map[string]Message{topic: {Topic: topic, Payload: string(old)}})
+	c.receiptDropped = len(result.dropped) > 0
+}
+
+// listTopics lists the device's topics and its receipt. If the broker cannot, it asks for each topic that is known by
+// name.
+func (c *Copy) listTopics(ctx context.Context, b Brokers, at fsm.Place, known map[string]Message) (Listing, error) {
+	if len(c.filters) == 0 {
+		return Listing{}, nil
+	}
+	receiptTopic := nameReceipt(c.key)
+	all, err := b.Exchange(ctx, at, Request{Filters: append(slices.Clip(c.filters), receiptTopic)})
+	all.Unlisted = slices.DeleteFunc(all.Unlisted, func(filter string) bool { return filter == receiptTopic })
+	if err == nil && len(all.Unlisted) > 0 {
+		topics := slices.AppendSeq(slices.Clone(c.exact), maps.Keys(known))
+		slices.Sort(topics)
+		var named Listing
+		named, err = b.Exchange(ctx, at, Request{Filters: slices.Compact(topics)})
+		maps.Copy(all.Messages, named.Messages)
+		all.Unlisted = append(all.Unlisted, named.Unlisted...)
+		if named.connected.After(all.connected) {
+			all.connected = named.connected
+		}
+	}
+	all.receipt = receipt(all.Messages[receiptTopic].Payload)
+	maps.DeleteFunc(all.Messages, func(topic string, _ Message) bool { return isOwnTopic(topic) })
 	return all, err
 }
 
@@ -226,8 +278,15 @@ func (c *Copy) planWrites(source, target Listing) (writes []Message) {
 	for topic, old := range target.Messages {
 		_, exists := source.Messages[topic]
 		_, existed := c.settled[topic]
-		if !exists && (c.mirror || existed) && !slices.Contains(source.Unlisted, topic) && c.mayReplace(old) {
+		if exists || !c.mirror && !existed || slices.Contains(source.Unlisted, topic) || !c.mayReplace(old) {
+			continue
+		}
+		// A broker that restarted empty lacks the topic too, so deleting needs proof that the source kept its state.
+		if c.mirror && source.receipt.hasValue(old) || existed && !source.connected.After(c.sourceRead) {
 			writes = append(writes, Message{Topic: topic, QoS: 1})
+		} else {
+			delete(c.settled, topic) // a later run has no better proof
+			c.noteConflict(topic)
 		}
 	}
 	return writes
@@ -253,6 +312,8 @@ func (c *Copy) mayReplace(m Message) bool {
 }
 
 func hasWildcard(filter string) bool { return strings.ContainsAny(filter, "+#") }
+
+func isExact(filter string) bool { return !hasWildcard(filter) }
 
 func matchesAny(filters []string, topic string) bool {
 	return slices.ContainsFunc(filters, func(filter string) bool { return packet.Matches(filter, topic) })

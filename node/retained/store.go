@@ -27,8 +27,9 @@ const (
 )
 
 var (
-	errTooLarge = errors.New("too many retained messages, or too large ones")
-	errNoNode   = errors.New("the broker node was removed")
+	errTooLarge  = errors.New("too many retained messages, or too large ones")
+	errNotStored = errors.New("the broker acknowledged a retained message and did not store it")
+	errNoNode    = errors.New("the broker node was removed")
 )
 
 // Dialer opens a connection to a node, and returns the CONNECT to send, without a version.
@@ -57,7 +58,7 @@ type broker struct {
 	cluster   *fsm.Cluster
 	node      fsm.Node
 	calls     chan *call
-	gathering sync.Mutex // held by the worker that takes the next batch; taken before Store.mu
+	gathering chan struct{} // full while a worker takes the next batch
 
 	workers, users int
 	failure        error
@@ -71,9 +72,14 @@ type call struct {
 	Request
 	ctx     context.Context
 	listing Listing
+	values  int // in the listing, and their bytes
 	bytes   int
 	err     error
 	done    chan struct{}
+}
+
+func newCall(ctx context.Context, r Request) *call {
+	return &call{Request: r, ctx: ctx, listing: Listing{Messages: map[string]Message{}}, done: make(chan struct{})}
 }
 
 // NewStore returns a Store, which must be closed.
@@ -93,7 +99,7 @@ func (s *Store) Close() {
 
 // Exchange implements Brokers.
 func (s *Store) Exchange(ctx context.Context, at fsm.Place, r Request) (Listing, error) {
-	c := &call{Request: r, ctx: ctx, listing: Listing{Messages: map[string]Message{}}, done: make(chan struct{})}
+	c := newCall(ctx, r)
 	if len(r.Publish)+len(r.Filters) == 0 {
 		return c.listing, nil
 	}
@@ -136,7 +142,7 @@ func (s *Store) useBroker(at fsm.Place) (*broker, error) {
 	case s.life.Err() != nil:
 		return nil, net.ErrClosed
 	case b == nil:
-		b = &broker{cluster: cluster, node: node, calls: make(chan *call)}
+		b = &broker{cluster: cluster, node: node, calls: make(chan *call), gathering: make(chan struct{}, 1)}
 		s.brokers[key] = b
 	case time.Since(b.failed) < failurePause:
 		return nil, b.failure
@@ -178,8 +184,8 @@ func (s *Store) retireWorker(key brokerKey, b *broker) bool {
 func (s *Store) gatherBatch(b *broker) (batch []*call) {
 	timer := time.NewTimer(idleTime)
 	defer timer.Stop()
-	b.gathering.Lock()
-	defer b.gathering.Unlock()
+	b.gathering <- struct{}{}
+	defer func() { <-b.gathering }()
 	for split := false; len(batch) < maxBatch && !split; {
 		select {
 		case c := <-b.calls:
@@ -227,10 +233,12 @@ func (s *Store) connect(b *broker) (*connection, error) {
 	if s.update(func() { denied = time.Since(b.markerDenied) < probePeriod }); err != nil || denied {
 		return conn, err
 	}
-	if conn.probeMarkers() == nil {
+	if err = conn.probeMarkers(); err == nil {
 		return conn, nil
 	}
-	conn.close()
+	if conn.close(); !errors.Is(err, errMarkerDenied) {
+		return nil, err
+	}
 	if conn, err = s.logIn(b); err == nil {
 		s.update(func() { b.markerDenied = time.Now() })
 	}
