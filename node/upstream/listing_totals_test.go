@@ -90,7 +90,7 @@ func TestDriversCompareWithTotals(t *testing.T) {
 			want   string
 		}{
 			"complete":               {[]string{total(200)}, ""},
-			"one hidden":             {[]string{total(201)}, "only 200 of their 201 sessions"},
+			"one hidden":             {[]string{total(201)}, "only 200 of their 201 sessions; clients that reconnected"},
 			"clients come":           {[]string{total(200), total(260)}, ""},
 			"clients go":             {[]string{total(260), total(200)}, ""},
 			"clients come and go":    {[]string{total(201), total(203)}, ""},

@@ -135,8 +135,11 @@ func (l Lister) compareTotals(ctx context.Context, at position) (warnings []stri
 		return append(warnings, "an older gateway read a part of the list, so it was not compared with the brokers' totals")
 	}
 	if total, short := FindShortfall(at.listed, at.before, totals.sum()); short {
-		warnings = append(warnings,
-			fmt.Sprintf("the brokers list only %d of their %d sessions; %s", at.listed, total, l.Advice))
+		advice := l.Advice
+		if total-at.listed <= total/100 { // equal totals do not prove that nobody reconnected in between
+			advice = "clients that reconnected meanwhile can explain so small a difference; if it stays: " + advice
+		}
+		warnings = append(warnings, fmt.Sprintf("the brokers list only %d of their %d sessions; %s", at.listed, total, advice))
 	}
 	return warnings
 }
