@@ -1,8 +1,11 @@
 package api
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -153,13 +156,36 @@ func (a *API) changeMove(ctx context.Context, in *changeMoveInput, action fsm.Mo
 	if p != nil {
 		return nil, p
 	}
-	if stored := a.tables.Move(fsm.MoveID(in.Move)); action == fsm.MoveRevert && stored != nil && stored.PrecedesRestore() {
-		return nil, newProblem(http.StatusConflict, client.CodeConflict, "a backup was restored after this move began, "+
-			"so the records do not say which devices it moved; start a new move to return them")
+	if action == fsm.MoveRevert {
+		if p := a.refuseRevertAfterRestore(&m); p != nil {
+			return nil, p
+		}
 	}
 	cmd := &fsm.ChangeMove{Move: fsm.MoveID(in.Move), Action: action, Millis: a.now().UnixMilli(), IfVersion: want}
 	if cmd.Force = in.Force; in.Force && action != fsm.MoveResume && action != fsm.MoveRevert {
 		return nil, unprocessable("query.force", "applies only to resume and revert")
 	}
 	return a.write(ctx, cmd, in.WriteParams, m.Version, want != nil)
+}
+
+// refuseRevertAfterRestore refuses a revert that would return nobody because of a restore, and names the way out.
+func (a *API) refuseRevertAfterRestore(m *client.Move) *problem {
+	var text string
+	switch stored := a.tables.Move(fsm.MoveID(m.ID)); {
+	case stored == nil:
+		return nil
+	case stored.UndoneByRestore():
+		text = "the restore of a backup has already undone this move; a device that is still connected to the target " +
+			`returns when it connects again, or after "turnout session close KEY"`
+	case !slices.Contains(a.tables.ListMovesWithoutMarks(), stored.ID):
+		return nil
+	case stored.Spec.Rebalance:
+		text = "an older release restored a backup, so the records do not say which devices this rebalance changed; " +
+			"restore a backup from before the rebalance to return them"
+	default:
+		text = fmt.Sprintf("an older release restored a backup, so the records do not say which devices this move "+
+			`changed; select them with "turnout move start --from %s --to %s --dry-run", then start that move`,
+			m.To, cmp.Or(m.From, "CLUSTER"))
+	}
+	return newProblem(http.StatusConflict, client.CodeConflict, text)
 }

@@ -41,6 +41,9 @@ func (t *Tables) applyMoveDevices(index uint64, c *MoveDevices) Result {
 			ok = known && batch.give(&r, to.ID, live)
 		}
 		t.counts.add(m.ID, func(p *MoveProgress) {
+			if ok && !live && c.Partial {
+				p.Unchecked++
+			}
 			switch {
 			case !ok:
 				p.Skipped++

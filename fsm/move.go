@@ -105,6 +105,9 @@ type MoveProgress struct {
 	BackArrived  uint32 `cbor:"10,keyasint,omitempty"` // of BackLive
 	BackMissing  uint32 `cbor:"11,keyasint,omitempty"` // of BackLive
 	BackDiverted uint32 `cbor:"12,keyasint,omitempty"` // of BackLive
+
+	// Unchecked are devices that moved or returned as offline in a batch that was Partial.
+	Unchecked uint32 `cbor:"13,keyasint,omitempty"`
 }
 
 // StartMove begins a move. With a list of devices, MarkMoveDevices with StageListed follow, and then a ChangeMove with MoveBegin.
@@ -159,6 +162,8 @@ type MoveDevices struct {
 	Millis int64       `cbor:"6,keyasint"`           // Unix time
 	// Track follows connected devices through a revert too, and counts those that leave the move before they arrive.
 	Track bool `cbor:"7,keyasint,omitempty"`
+	// Partial says that a gateway did not answer, so Live may lack devices.
+	Partial bool `cbor:"8,keyasint,omitempty"`
 }
 
 // MarkMoveDevices notes something about devices of a move. Devices that it is wrong about are passed over.

@@ -270,3 +270,28 @@ func TestTrackedRevert(t *testing.T) {
 		t.Error("older gateways would ignore Track, and their tables would differ")
 	}
 }
+
+func TestGoldenPartialBatch(t *testing.T) {
+	c := &MoveDevices{Move: 1, To: "d0", Keys: []DeviceKey{"d0"}, Live: []byte{0}, Millis: 1, Partial: true}
+	goldenEntry(t, "entry-v1-partial-MoveDevices.hex", c)
+	if FeaturesOf(c) != Level7 {
+		t.Error("older gateways would ignore Partial, and their tables would differ")
+	}
+}
+
+// An older release left the moves as they were, and only the history shows its restore.
+func TestMovesThatAnOlderRestoreLeftWithoutMarks(t *testing.T) {
+	w := revertTracked(t)
+	restore := func(w *world) *world {
+		o := Rebase{Onto: w.Topology(), Index: w.Index() + 1, Changes: w.History(), Author: &Author{Millis: 1}}
+		return &world{Tables: rebased(t, snapshot(t, w.Tables), o), tb: t, index: o.Index}
+	}
+	if w = restore(restore(w)); len(w.ListMovesWithoutMarks()) > 0 {
+		t.Fatal("this release keeps the marks")
+	}
+	w.Move(1).Version--
+	w.state.Load().moves.sum, w.moves.sum = w.Move(1).sum(), w.Move(1).sum()
+	if len(w.ListMovesWithoutMarks()) != 1 || len(restore(w).ListMovesWithoutMarks()) != 1 {
+		t.Error("a move from before the restore counts as revertible")
+	}
+}

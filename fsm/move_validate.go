@@ -36,6 +36,9 @@ func (c *ChangeMove) features() Features {
 func (*MarkMoveDevices) features() Features { return FeaturesThird }
 
 func (c *MoveDevices) features() Features {
+	if c.Partial {
+		return Level7
+	}
 	if c.Track {
 		return FeaturesFourth
 	}

@@ -83,6 +83,7 @@ func (l moveLog) counted(counts moveCounts) moveLog {
 		p := &m.Progress
 		p.Total, p.Moved, p.Live, p.Arrived = p.Total+d.Total, p.Moved+d.Moved, p.Live+d.Live, p.Arrived+d.Arrived
 		p.Missing, p.Skipped, p.Reverted = p.Missing+d.Missing, p.Skipped+d.Skipped, p.Reverted+d.Reverted
+		p.Unchecked += d.Unchecked
 		if m.Tracked {
 			p.Diverted, p.BackLive, p.BackArrived = p.Diverted+d.Diverted, p.BackLive+d.BackLive, p.BackArrived+d.BackArrived
 			p.BackMissing, p.BackDiverted = p.BackMissing+d.BackMissing, p.BackDiverted+d.BackDiverted
@@ -95,29 +96,6 @@ func (l moveLog) counted(counts moveCounts) moveLog {
 // open returns the moves that have not ended.
 func (l moveLog) open() []*Move {
 	return slices.DeleteFunc(slices.Clone(l.moves), func(m *Move) bool { return !m.State.Open() })
-}
-
-// reasonRestored marks the moves from before a restore. The restored records do not remember them.
-const reasonRestored = "a backup was restored: the counts are from before, and the move cannot be reverted"
-
-// PrecedesRestore reports whether a backup was restored after the move began.
-func (m *Move) PrecedesRestore() bool { return m.Reason == reasonRestored }
-
-// ended returns the log as a restore leaves it: no move is open, and each says that it is outdated.
-func (l moveLog) ended(index uint64, by *Author) moveLog {
-	var millis int64
-	if by != nil {
-		millis = by.Millis
-	}
-	for _, m := range l.moves {
-		next := *m
-		if m.State.Open() {
-			next.end(MoveCancelled, max(millis, m.Started))
-		}
-		next.Reason, next.Version = reasonRestored, index
-		l = l.with(&next)
-	}
-	return l
 }
 
 // Moves returns the moves by number: those that are open, and the last ones that have ended. Nobody may change them.

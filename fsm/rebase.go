@@ -15,7 +15,7 @@ import (
 //   - Ids of clusters and nodes that were given since stay given, so that none ever means two things; those of another cluster of gateways
 //     are given anew (renumber.go).
 //   - Device records and draining nodes lose their orders to close sessions. Whoever was to be closed for a change of long ago is not closed for it again.
-//   - The moves of devices are the running ones, and they end. No record has the mark of one, so none can be reverted.
+//   - The moves of devices are those of the backup, and can be reverted. Other moves count as undone (move_restore.go).
 //   - Running records of applications stay, and the backup adds the others.
 //   - Carried sessions stay where the running tables have them (carry_restore.go).
 //   - Settings and broker clusters that nobody could have proposed are refused (restorable.go).
@@ -57,8 +57,8 @@ func (o Rebase) Copy(r io.Reader, w io.Writer) (SnapshotInfo, error) {
 			return SnapshotInfo{}, err
 		}
 	}
+	p.restoreMoves(o.Changes.moves, theirs != ours, o.Index, o.Author)
 	p.changes = o.history(p)
-	p.moves = o.Changes.moves.ended(o.Index, o.Author)
 	p.topo = o.topology(p.topo)
 	p.index = o.Index
 	if o.Sessions != nil && theirs == ours && p.topo.CarriesSessions() {
@@ -116,11 +116,10 @@ func (o Rebase) history(p *pinned) changeLog {
 	return log.with(c)
 }
 
-// dropOrders takes the orders to close sessions and the marks of moves out of all rows.
+// dropOrders takes the orders to close sessions out of all rows.
 func (t *deviceTable) dropOrders() {
 	t.rewrite(func(r row) row {
 		r.setClose(CloseOrder{})
-		r.setMoved(MoveMark{})
 		r.sessions = r.sessions.rewrite(func(s *StoredSession) { s.revert = 0 })
 		return r
 	})

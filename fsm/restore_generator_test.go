@@ -362,6 +362,7 @@ func (o operator) makeMoveDevices() Command {
 	live := []byte{byte(o.Uint32()), 0xff, 0xff}
 	return &MoveDevices{
 		Move: m.ID, From: m.After, To: o.key(), Keys: o.pickKeys(), Live: live, Millis: o.pickTime(), Track: live[0]&1 == 0,
+		Partial: live[0]&6 != 0,
 	}
 }
 

@@ -125,6 +125,11 @@ func restoreAndCompare(t *testing.T, backup []byte, saved *Tables, into *world) 
 	want.Settings.Closing.Stopped = want.Settings.Closing.Stopped || onto.Settings.Closing.Stopped
 	if other {
 		want.renumber(onto, got.Index())
+		for i := range want.Devices {
+			if mark := &want.Devices[i].Moved; mark.By != 0 {
+				mark.By += into.History().moves.last()
+			}
+		}
 	}
 	want.keepApplications(onto, got.Index())
 	if !reflect.DeepEqual(want, have) {
@@ -167,7 +172,7 @@ func routingStateOf(t *Tables) *routingState {
 	return s
 }
 
-// dropOrders removes what no restore brings back: orders to close sessions, and marks of moves.
+// dropOrders removes what no restore brings back: orders to close sessions.
 func (s *routingState) dropOrders() {
 	for _, c := range s.Clusters {
 		for i := range c.Nodes {
@@ -176,7 +181,7 @@ func (s *routingState) dropOrders() {
 	}
 	for i := range s.Devices {
 		d := &s.Devices[i]
-		d.Enforce, d.Pace, d.Moved = CloseNextConnect, 0, MoveMark{}
+		d.Enforce, d.Pace = CloseNextConnect, 0
 	}
 }
 

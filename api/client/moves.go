@@ -71,6 +71,8 @@ type MoveProgress struct {
 	Pending     int `json:"pending,omitempty" doc:"Connected devices that the move or its revert still expects"`
 	Diverted    int `json:"diverted,omitempty" doc:"Connected devices that a rule or an operator sent elsewhere before they arrived"`
 	Stayed      int `json:"stayed,omitempty" doc:"At the end: devices that were left alone, because a rule holds them, somebody changed them or their former home is gone"`
+	// Unchecked devices may have been connected to a gateway that was cut off.
+	Unchecked int `json:"unchecked,omitempty" doc:"Devices that counted as offline while a gateway did not answer"`
 	// Remaining is an estimate.
 	Remaining uint32 `json:"remaining_seconds,omitempty" doc:"Estimated time to the end"`
 }

@@ -138,6 +138,8 @@ const (
 	pendingText  = " have yet to connect to their new home"
 	divertedText = " were sent elsewhere by a rule or an operator before they arrived"
 	stayedText   = " were left alone: a rule holds them, somebody changed them, or their former home is gone"
+
+	uncheckedText = " counted as offline while a gateway did not answer; if that gateway was running, check that they arrive"
 )
 
 func moveFields(m *client.Move) []field {
@@ -159,7 +161,7 @@ func moveFields(m *client.Move) []field {
 		{"move", number(m.ID)}, {"state", m.State}, {"reason", m.Reason}, {"devices", moveText(m)}, {"rate", number(m.Rate) + " per second"}, {"close", m.Close},
 		{"waves", strings.Join(waves, ", ")}, {"window", window}, {"progress", progressText(m)}, {"connected", positive(p.Live, "")}, {"arrived", positive(p.Arrived, "")}, {"missing", positive(p.Missing, "")},
 		{"pending", positive(p.Pending, pendingText)}, {"diverted", positive(p.Diverted, divertedText)},
-		{"stayed", positive(p.Stayed, stayedText)},
+		{"stayed", positive(p.Stayed, stayedText)}, {"unchecked", positive(p.Unchecked, uncheckedText)},
 		{"skipped", positive(p.Skipped, " were changed or removed by somebody else")}, {"returned", returned},
 		{"started", m.Started.UTC().Format(time.RFC3339)}, {"ended", ended}, {"by", m.By}, {"version", number(m.Version)},
 	}
@@ -275,6 +277,7 @@ func (a *app) followMove(ctx context.Context, cl *client.Client, verb string, id
 		p := &last.Progress
 		for _, text := range []string{
 			positive(p.Pending, pendingText), positive(p.Diverted, divertedText), positive(p.Stayed, stayedText),
+			positive(p.Unchecked, uncheckedText),
 		} {
 			if text != "" {
 				fmt.Fprintf(a.stderr, "turnout: %s: %s\n", verb, text)

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -27,6 +28,8 @@ const (
 	slowTime = 15 * time.Second
 	// maxRefusals is how many refusals one answer explains.
 	maxRefusals = 500
+	// maxCauseBytes bounds the text of one refusal, so that an answer fits into a call.
+	maxCauseBytes = 1024
 	// devicePlaces is how many sessions of one device an answer has.
 	devicePlaces = 8
 )
@@ -110,6 +113,7 @@ func (f *Fleet) answerDevices(_ context.Context, r devicesRequest) (out devicesR
 		if n := len(e.Tries); n > 0 && e.Tries[n-1].Text != "" {
 			cause = e.Tries[n-1].Text
 		}
+		cause = strings.ToValidUTF8(cause[:min(len(cause), maxCauseBytes)], "")
 		out.Refusals = append(out.Refusals, deviceRefusal{At: positions[key], Reason: e.Reason, Cause: []byte(cause), Last: e.Last.UnixMilli()})
 	}
 	return out, nil
@@ -165,9 +169,13 @@ func (s *silence) noteOutcome(id fsm.GatewayID, err error, asked time.Time) (uns
 // Otherwise it says which rules the connected ones would meet.
 // The result has a state for each key. missing are gateways that did not answer now or a moment ago.
 func (f *Fleet) FindDevices(ctx context.Context, keys []fsm.DeviceKey, since time.Duration) (states []DeviceState, missing []fsm.GatewayID) {
-	for len(keys) > 0 {
-		n := countFittingKeys(keys)
-		part, silent := f.askForDevices(ctx, keys[:n], since)
+	for most := fsm.MaxBatch; len(keys) > 0; {
+		n := min(most, countFittingKeys(keys))
+		part, silent, full := f.askForDevices(ctx, keys[:n], since)
+		if full && n > maxRefusals { // refusals may be missing, so ask for no more devices than an answer explains
+			most = maxRefusals
+			continue
+		}
 		states, missing, keys = append(states, part...), append(missing, silent...), keys[n:]
 	}
 	slices.Sort(missing)
@@ -178,7 +186,7 @@ func (f *Fleet) FindDevices(ctx context.Context, keys []fsm.DeviceKey, since tim
 func countFittingKeys(keys []fsm.DeviceKey) int {
 	size := 64 // for the rest of the request
 	for i, key := range keys {
-		if size += 2 + len(key); i > 0 && (size > peer.MaxCallRequest || i == fsm.MaxBatch) {
+		if size += 2 + len(key); i > 0 && size > peer.MaxCallRequest {
 			return i
 		}
 	}
@@ -191,10 +199,10 @@ func (f *Fleet) isAlive(id fsm.GatewayID) bool {
 	return ok && gossip.Alive(id)
 }
 
-// askForDevices is FindDevices for keys that fit into one call.
+// askForDevices is FindDevices for keys that fit into one call. full says that an answer had maxRefusals refusals.
 func (f *Fleet) askForDevices(
 	ctx context.Context, keys []fsm.DeviceKey, since time.Duration,
-) (states []DeviceState, missing []fsm.GatewayID) {
+) (states []DeviceState, missing []fsm.GatewayID, full bool) {
 	request := devicesRequest{Since: since.Milliseconds()}
 	for _, key := range keys {
 		request.Keys = append(binary.BigEndian.AppendUint16(request.Keys, uint16(len(key))), key...)
@@ -213,7 +221,7 @@ func (f *Fleet) askForDevices(
 	}
 	states = make([]DeviceState, len(keys))
 	last := make([]int64, len(keys)) // refusal
-	var mu sync.Mutex                // guards both, and unsure
+	var mu sync.Mutex                // guards both, unsure and full
 	failed := f.each(ctx, ids, func(ctx context.Context, id fsm.GatewayID) error {
 		reply, err := ask[devicesReply](ctx, &f.gateways, id, callDevices, request)
 		mu.Lock()
@@ -230,6 +238,7 @@ func (f *Fleet) askForDevices(
 				})
 			}
 		}
+		full = full || len(reply.Refusals) >= maxRefusals
 		reply.copyRules(f.tables.Topology().Rules, states)
 		for _, r := range reply.Refusals {
 			if at := int(r.At); at < len(states) && r.Last > last[at] {
@@ -243,7 +252,7 @@ func (f *Fleet) askForDevices(
 			states[i].Unsure = len(states[i].Places) == 0
 		}
 	}
-	return states, missing
+	return states, missing, full
 }
 
 func (r *devicesReply) copyRules(rules *fsm.Rules, states []DeviceState) {

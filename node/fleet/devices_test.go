@@ -77,3 +77,22 @@ func TestFindDevicesBeyondOneCall(t *testing.T) {
 		})
 	}
 }
+
+func TestFindDevicesExplainsEveryRefusal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, log := newTown(t, "a", "b"), connlog.New(64<<20)
+		w.halls["b"].connections = log
+		var keys []fsm.DeviceKey
+		for i := range 3 * maxRefusals {
+			key := fmt.Sprint("pump-", i)
+			keys = append(keys, fsm.DeviceKey(key))
+			log.Add(connlog.Entry{Event: connlog.Refused, Key: key, ClientID: key, Last: time.Now(), Reason: "refused"})
+		}
+		states, missing := w.of("a").FindDevices(t.Context(), keys, time.Minute)
+		for i := range keys {
+			if states[i].Refused == "" {
+				t.Fatalf("no refusal of %s; missing %v", keys[i], missing)
+			}
+		}
+	})
+}

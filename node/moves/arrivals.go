@@ -164,6 +164,9 @@ func (w *worker) settleBatch(ctx context.Context, m *fsm.Move, list []arrival, i
 	outcomes, marks := make([]outcome, len(keys)), map[outcome][]fsm.DeviceKey{}
 	for i := range keys {
 		o := w.judgeArrival(m, &list[i], &states[i], len(silent) > 0)
+		if inFlight && o == onItsWay && states[i].Unsure && states[i].Refused == "" {
+			w.noteOpenQuestion(keys)
+		}
 		if outcomes[i] = o; list[i].marked && (o == seenAtTarget || o == timedOut && inFlight) {
 			marks[o] = append(marks[o], keys[i])
 		}

@@ -74,8 +74,9 @@ type batch struct {
 	keys      []fsm.DeviceKey
 	live      []byte // as in fsm.MoveDevices
 	connected []arrival
-	used      int           // how many of the offered devices it has dealt with
-	wait      time.Duration // until the next one may move
+	silent    []fsm.GatewayID // did not answer, and seem to have stopped
+	used      int             // how many of the offered devices it has dealt with
+	wait      time.Duration   // until the next one may move
 }
 
 // moveBatch moves the next devices, but not more than most, and returns the time until the next step.
@@ -100,13 +101,14 @@ func (w *worker) moveBatch(ctx context.Context, m *fsm.Move, most int) time.Dura
 // chooseBatch goes through devices until it has most of them or one has to wait: for its target, for room among the
 // devices in flight, or for the close rate. It passes over those that must stay.
 func (w *worker) chooseBatch(ctx context.Context, m *fsm.Move, keys []fsm.DeviceKey, most int, onlyConnected bool) *batch {
-	states, _ := w.fleet.FindDevices(ctx, keys, 0) // the sessions of a gateway that has stopped are gone
-	b, s := &batch{live: make([]byte, (len(keys)+7)/8)}, w.scan.selector
+	states, silent := w.fleet.FindDevices(ctx, keys, 0) // the sessions of a gateway that has stopped are gone
+	b, s := &batch{live: make([]byte, (len(keys)+7)/8), silent: silent}, w.scan.selector
 	closes, chosen := w.closesSessions(m), map[*target]int{}
 	for ; b.used < len(keys) && len(b.keys) < most; b.used++ {
 		key, state := keys[b.used], &states[b.used]
 		connected := len(state.Places) > 0
 		if state.Unsure {
+			w.noteOpenQuestion(keys[b.used:])
 			b.wait = glance
 			break
 		}
@@ -153,8 +155,14 @@ func (w *worker) closesSessions(m *fsm.Move) bool {
 // a failure.
 func (w *worker) commitBatch(ctx context.Context, m *fsm.Move, b *batch, turn fsm.DeviceKey) time.Duration {
 	now, closes, track := time.Now(), w.closesSessions(m), w.canTrack()
+	partial := len(b.silent) > 0 && len(b.connected) < len(b.keys)
+	if partial && !w.warned {
+		w.warned = true
+		w.log.Warn("devices count as offline although gateways did not answer", "gateways", b.silent)
+	}
 	_, err := w.propose(ctx, &fsm.MoveDevices{
 		Move: w.id, From: m.After, To: turn, Keys: b.keys, Live: b.live, Millis: now.UnixMilli(), Track: track,
+		Partial: partial && w.tables.Topology().Features >= fsm.Level7,
 	})
 	if err != nil {
 		if fsm.CodeOf(err) == fsm.CodeInUse {

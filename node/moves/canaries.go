@@ -44,17 +44,26 @@ func (w *worker) awaitCanaries(ctx context.Context, m *fsm.Move) time.Duration {
 	return 0
 }
 
-// isStillRefused reports whether a move was resumed too early: no device has ever arrived, and the target goes on
-// refusing those that are missing. It watches them for a moment, so that no further devices have to find that out.
-func (w *worker) isStillRefused(ctx context.Context, m *fsm.Move) bool {
+// checkResume stops a move that was resumed too early: no device has ever arrived, and the target goes on refusing
+// those that are missing. It watches them for a moment, so that no further devices have to find that out. It returns
+// the time until the next step.
+func (w *worker) checkResume(ctx context.Context, m *fsm.Move) time.Duration {
 	if c := countArrivals(m, &m.Progress); c.arrived > 0 || c.missing < minMissing {
-		return false
+		w.mayGoOn = true
+		return 0
 	}
 	pause(ctx, firstLook)
 	keys := collectKeys(w.arrivals.overdue)
-	states, _ := w.fleet.FindDevices(ctx, keys[:fitting(keys)], firstLook)
-	if slices.ContainsFunc(states, func(s fleet.DeviceState) bool { return len(s.Places) > 0 }) {
-		return false
+	keys = keys[:fitting(keys)]
+	states, _ := w.fleet.FindDevices(ctx, keys, firstLook)
+	switch {
+	case slices.ContainsFunc(states, func(s fleet.DeviceState) bool { return len(s.Places) > 0 }):
+	case slices.ContainsFunc(states, func(s fleet.DeviceState) bool { return s.Refused != "" }):
+		return w.stopMove(ctx, "no device has arrived, and those that are missing are still refused."+adviseAfterStop(m))
+	case slices.ContainsFunc(states, isUnsure): // the silent gateway may have seen the refusals
+		w.noteOpenQuestion(keys)
+		return 0
 	}
-	return slices.ContainsFunc(states, func(s fleet.DeviceState) bool { return s.Refused != "" })
+	w.mayGoOn = true
+	return 0
 }

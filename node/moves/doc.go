@@ -9,6 +9,7 @@
 //	canaries.go tests the target with a few connected devices first
 //	target.go   probes a target, and bounds the devices that are on their way to it
 //	arrivals.go looks whether devices that were connected arrive
+//	gateways.go waits for gateways that do not answer
 //	selector.go which devices a move takes; balance.go those of a rebalance; destination.go those that must stay
 //	json.go     moves as the admin API shows them
 //

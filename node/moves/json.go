@@ -2,6 +2,7 @@ package moves
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -118,6 +119,9 @@ func moveJSON(m *fsm.Move) client.Move {
 	if m.State == fsm.MoveRunning && m.Until != 0 {
 		out.State = "waiting"
 	}
+	if p.Unchecked > 0 && out.Reason == "" {
+		out.Reason = fmt.Sprintf("%d devices counted as offline while a gateway did not answer", p.Unchecked)
+	}
 	if m.State.Open() && left > 0 {
 		out.Progress.Remaining = uint32((left + int(m.Spec.Rate) - 1) / int(m.Spec.Rate))
 	}
@@ -131,7 +135,7 @@ func reportProgress(m *fsm.Move) client.MoveProgress {
 	out := client.MoveProgress{
 		Total: int(p.Total), Moved: int(p.Moved) - unconfirmed, Unconfirmed: unconfirmed, Skipped: int(p.Skipped),
 		Live: int(p.Live), Arrived: int(p.Arrived), Reverted: int(p.Reverted - p.BackLive + p.BackArrived),
-		Pending: c.pending, Missing: c.missing, Diverted: c.diverted,
+		Pending: c.pending, Missing: c.missing, Diverted: c.diverted, Unchecked: int(p.Unchecked),
 	}
 	switch m.State {
 	case fsm.MoveDone:
@@ -144,9 +148,12 @@ func reportProgress(m *fsm.Move) client.MoveProgress {
 
 // ListMoves implements api.Moves.
 func (m *Moves) ListMoves() []client.Move {
-	out := []client.Move{}
+	out, unmarked := []client.Move{}, m.tables.ListMovesWithoutMarks()
 	for _, move := range slices.Backward(m.tables.Moves()) {
 		item := moveJSON(move)
+		if slices.Contains(unmarked, move.ID) {
+			item.Reason = "an older release restored a backup: the counts are from before, and a revert is not possible"
+		}
 		item.Sessions = reportSessions(m.tables.CountCarried(move.ID))
 		out = append(out, item)
 	}
@@ -165,9 +172,13 @@ func (m *Moves) MissingDevices(ctx context.Context, id uint64, limit int) (missi
 		return nil, false, err
 	}
 	for part := range slices.Chunk(keys, fsm.MaxBatch) {
-		states, _ := m.fleet.FindDevices(ctx, part, max(time.Since(time.UnixMilli(move.Started)), time.Second))
+		states, silent := m.fleet.FindDevices(ctx, part, max(time.Since(time.UnixMilli(move.Started)), time.Second))
 		for i, key := range part {
-			missing = append(missing, client.MissingDevice{Key: string(key), Last: m.explainAbsence(&states[i])})
+			last := m.explainAbsence(&states[i])
+			if last == "" && len(silent) > 0 {
+				last = "unknown: " + describeSilence(m.tables.Topology(), silent)
+			}
+			missing = append(missing, client.MissingDevice{Key: string(key), Last: last})
 		}
 	}
 	return missing, more, nil

@@ -3,6 +3,7 @@ package moves
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -28,9 +29,10 @@ func (m *Moves) Lead(ctx context.Context) {
 		}
 		seen = moves
 		m.alarm(alarmText(moves))
-		open := map[fsm.MoveID]bool{}
+		open, unmarked := map[fsm.MoveID]bool{}, m.tables.ListMovesWithoutMarks()
 		for _, move := range moves {
-			if c := countArrivals(move, &move.Progress); !move.State.Open() && c.pending+c.missing == 0 {
+			c := countArrivals(move, &move.Progress)
+			if !move.State.Open() && (c.pending+c.missing == 0 || slices.Contains(unmarked, move.ID)) {
 				continue
 			}
 			open[move.ID] = true

@@ -43,6 +43,10 @@ type worker struct {
 	tested    bool    // a device has arrived, or there is no connected one to test the target with
 	inherited int     // failures under an earlier leader, if no device has arrived
 	credit    int     // arrivals under an earlier leader, if all went to one target
+
+	question *openQuestion // holds the move; may be nil
+	mayGoOn  bool          // checkResume has passed
+	warned   bool          // the log says that gateways did not answer
 }
 
 func adviseAfterStop(m *fsm.Move) string {
@@ -105,9 +109,6 @@ func (w *worker) loadMove(ctx context.Context, m *fsm.Move) {
 		return
 	}
 	w.log.Info("move runs", "reverting", m.Reverting, "moved", m.Progress.Moved, "of", m.Progress.Total)
-	if w.isStillRefused(ctx, m) {
-		w.stopMove(ctx, "no device has arrived, and those that are missing are still refused."+adviseAfterStop(m))
-	}
 }
 
 // takeStep does what is due, and returns after how long there is more.
@@ -118,6 +119,12 @@ func (w *worker) takeStep(ctx context.Context, m *fsm.Move) time.Duration {
 	}
 	if !w.down.IsZero() {
 		return glance
+	}
+	if wait := w.awaitGateways(ctx, m, now); wait > 0 {
+		return wait
+	}
+	if !w.mayGoOn {
+		return w.checkResume(ctx, m)
 	}
 	if wait := w.awaitApplications(ctx, m, now); wait > 0 {
 		return wait

@@ -34,6 +34,8 @@ type world struct {
 	alarm   string
 	away    time.Duration // how long a device takes to connect again
 	guests  fsm.ClusterID // a standby whose guests stay there, as with --return-home=false
+	silent  bool          // the gateway "gw-b" has all devices and does not answer
+	alive   bool          // gossip shows it as running
 }
 
 const reconnectTime = 500 * time.Millisecond
@@ -86,6 +88,12 @@ func (w *world) FindDevices(_ context.Context, keys []fsm.DeviceKey, since time.
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	out := make([]fleet.DeviceState, len(keys))
+	if w.silent {
+		for i := range out {
+			out[i].Unsure = w.alive
+		}
+		return out, []fsm.GatewayID{"gw-b"}
+	}
 	for i, k := range keys {
 		if p, ok := w.at[k]; ok {
 			out[i].Places = []proxy.Place{p}
