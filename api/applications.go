@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"net/http"
+	"strings"
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -13,6 +14,11 @@ type Applications interface {
 	// ListApplications returns a summary of all, or with an id that one in full.
 	ListApplications(ctx context.Context, id string) client.ApplicationList
 	DisconnectApplication(ctx context.Context, id fsm.ApplicationID)
+}
+
+// confirmingApplications are Applications that return the gateways that did not confirm a disconnect.
+type confirmingApplications interface {
+	DisconnectEverywhere(ctx context.Context, id fsm.ApplicationID) (unconfirmed []string)
 }
 
 // ApplicationPath is the part of a path that names an application.
@@ -46,7 +52,8 @@ func (a *API) getApplication(ctx context.Context, in *ApplicationPath) (*answer[
 	case len(found.Items) > 0 && found.Items[0].ID == in.Application:
 		return list(index, found.Items[0]), nil
 	case found.Partial:
-		return nil, fsm.NewError(fsm.CodeNotFound, "", "no such application on the gateways that answered")
+		return nil, newProblem(http.StatusServiceUnavailable, client.CodeUnreachable,
+			"no such application on the gateways that answered, but not all did")
 	}
 	return nil, fsm.NewError(fsm.CodeNotFound, "", "no such application")
 }
@@ -71,6 +78,12 @@ func (a *API) removeApplication(ctx context.Context, in *removeApplicationInput)
 			return nil, err
 		}
 	}
-	a.applications.DisconnectApplication(ctx, id)
+	confirming, ok := a.applications.(confirmingApplications)
+	if !ok {
+		a.applications.DisconnectApplication(ctx, id)
+	} else if silent := confirming.DisconnectEverywhere(ctx, id); len(silent) > 0 {
+		return nil, newProblem(http.StatusServiceUnavailable, client.CodeUnreachable, "the application has no record now, "+
+			"but it may still be connected: no answer from gateway "+strings.Join(silent, ", "))
+	}
 	return out, nil
 }

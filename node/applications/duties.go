@@ -16,7 +16,7 @@ const (
 	checkPause = time.Second
 	// settleChecks is how many checks in a row must see the same. A reconnect or a new cluster takes less.
 	settleChecks = 5
-	// silentChecks applies instead to the applications of a gateway that does not answer.
+	// silentChecks applies instead to the applications of a gateway that does not answer and that gossip shows as gone.
 	silentChecks = 60
 	maxNamed     = 3 // applications in one alarm
 )
@@ -96,6 +96,9 @@ func (o *Overview) Lead(ctx context.Context) {
 			}
 			key, needed := recordVersion{record.ID, record.Version}, settleChecks
 			if slices.Contains(coverage.Missing, string(record.Gateway)) {
+				if !connected && o.isAlive(record.Gateway) { // the application may well be connected there
+					continue
+				}
 				needed = silentChecks
 			}
 			if next[key] = outdated[key] + 1; next[key] >= needed {
@@ -105,6 +108,12 @@ func (o *Overview) Lead(ctx context.Context) {
 		outdated = next
 		o.Peer.SetAlarm(peer.AlarmApplicationAway, seen.describeLasting(away))
 	})
+}
+
+// isAlive reports whether gossip shows a gateway as running.
+func (o *Overview) isAlive(id fsm.GatewayID) bool {
+	gossip, ok := o.Peer.(interface{ Alive(fsm.GatewayID) bool })
+	return ok && gossip.Alive(id)
 }
 
 // planCorrection returns the command that brings a record up to date, nil if it is. A gateway that crashes cannot

@@ -21,7 +21,10 @@ type rig struct {
 	overview     Overview
 	alarms       sync.Map
 	gone, silent atomic.Bool
+	alive        bool // by gossip
 }
+
+func (r *rig) Alive(fsm.GatewayID) bool { return r.alive }
 
 func (r *rig) SetAlarm(name, text string) { r.alarms.Store(name, text) }
 
@@ -89,6 +92,29 @@ func TestRecordsAndAlarmsFollowTheConnection(t *testing.T) {
 			if got := r.describe(t.Context()); got != step.want {
 				t.Errorf("step %d: %q, want %q", i, got, step.want)
 			}
+		}
+	})
+}
+
+func TestSilentRunningGatewayKeepsItsApplications(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &rig{Tables: tables.WithBudget(t, 0, 0, 1), alive: true}
+		r.overview = Overview{
+			Tables: r.Tables.Tables, Peer: r, ListLocal: r.listLocal,
+			DisconnectLocal: func(fsm.ApplicationID) bool { return true },
+		}
+		id := fsm.ApplicationID{Listener: "apps", ClientID: "billing"}
+		r.Write(&fsm.PutApplication{Application: fsm.Application{
+			ID: id, Clusters: []fsm.ClusterName{"*"}, ExpirySeconds: 100, Gateway: "gw",
+		}})
+		r.silent.Store(true)
+		go r.overview.Lead(t.Context())
+		time.Sleep(time.Hour)
+		if got := r.describe(t.Context()); got != "unknown held" {
+			t.Errorf("after an hour: %q", got)
+		}
+		if silent := r.overview.DisconnectEverywhere(t.Context(), id); len(silent) != 1 {
+			t.Errorf("unconfirmed: %v", silent)
 		}
 	})
 }

@@ -107,9 +107,20 @@ func (o *Overview) answerDisconnect(_ context.Context, hash []byte) ([]byte, err
 
 // DisconnectApplication implements api.Applications.
 func (o *Overview) DisconnectApplication(ctx context.Context, id fsm.ApplicationID) {
+	o.DisconnectEverywhere(ctx, id)
+}
+
+// DisconnectEverywhere tells all gateways to disconnect an application. It returns those that did not confirm this and
+// may have its connection: the running ones.
+func (o *Overview) DisconnectEverywhere(ctx context.Context, id fsm.ApplicationID) (unconfirmed []string) {
 	ctx, cancel := context.WithTimeout(ctx, answerWait)
 	defer cancel()
-	o.Peer.AskAll(ctx, callDisconnect, []byte(hashID(id)))
+	for _, reply := range o.Peer.AskAll(ctx, callDisconnect, []byte(hashID(id))) {
+		if reply.Err != nil && fsm.CodeOf(reply.Err) != fsm.CodeUnsupported && o.isAlive(reply.ID) {
+			unconfirmed = append(unconfirmed, string(reply.ID))
+		}
+	}
+	return unconfirmed
 }
 
 // ListApplications implements api.Applications.

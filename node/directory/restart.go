@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -82,6 +83,10 @@ func (p *presence) handOverDepartures(ctx context.Context, others []fsm.GatewayI
 	}
 	p.saveState(savedState{Stopped: true, ResetReason: p.resetReason, Departures: list}) // the process may not last
 	total := len(list)
+	// A departure that is too large for any call must not hold back the others.
+	slices.SortStableFunc(list, func(a, b Departure) int {
+		return cmp.Compare(len(a.ClientID)/maxHandOverBytes, len(b.ClientID)/maxHandOverBytes)
+	})
 	for len(list) > 0 && len(others) > 0 {
 		n := countFitting(list)
 		if taken, _ := askGateway[bool](ctx, p.Network, others[0], callAdopt, list[:n]); taken {
@@ -106,12 +111,15 @@ func (d *Directory) answerAdopt(list []Departure) bool {
 	return d.arrivals.Load() == nil && d.Adopt(list)
 }
 
-// countFitting returns how many departures fit into one call.
+// countFitting returns how many departures fit into one call, and at least one.
 func countFitting(list []Departure) (n int) {
-	for size := 0; n < len(list) && size < maxHandOverBytes; n++ {
+	for size := 0; n < len(list); n++ {
 		d := &list[n]
 		size += 80 + len(d.Key) + len(d.ClientID) + len(d.Cluster) + len(d.Node) + len(d.Rule) + len(d.Gateway) +
 			len(d.GatewayName) + len(d.Reason)
+		if size > maxHandOverBytes {
+			return max(n, 1)
+		}
 	}
 	return n
 }

@@ -33,12 +33,16 @@ func (f *Fleet) answerCount(context.Context, struct{}) (countReply, error) {
 	return out, nil
 }
 
-// ClusterSessions returns the number of sessions in each cluster, and how many gateways were counted. It returns within about a second, without the gateways that
-// do not answer.
+// ClusterSessions returns the number of sessions in each cluster, and how many gateways were counted. It returns within
+// about a second. It leaves out gateways that have stopped. If a running one does not answer, the numbers are unknown,
+// and counted is 0.
 func (f *Fleet) ClusterSessions(ctx context.Context) (sessions map[fsm.ClusterID]int, counted int) {
 	ctx, cancel := context.WithTimeout(ctx, countWait)
 	defer cancel()
-	answers, _ := askAll[countReply](ctx, &f.gateways, callCount, struct{}{})
+	answers, missing := askAll[countReply](ctx, &f.gateways, callCount, struct{}{})
+	if slices.ContainsFunc(missing, f.isAlive) {
+		return nil, 0
+	}
 	sessions = map[fsm.ClusterID]int{}
 	for _, c := range f.tables.Topology().Clusters {
 		sessions[c.ID] = 0

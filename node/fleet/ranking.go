@@ -11,6 +11,7 @@ import (
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/traffic"
 	"github.com/turnout-mqtt/turnout/proxy"
 )
@@ -32,6 +33,7 @@ type rankReply struct {
 	Sessions int             `cbor:"3,keyasint,omitempty"`
 	Bytes    uint64          `cbor:"4,keyasint,omitempty"`
 	Elapsed  time.Duration   `cbor:"5,keyasint,omitempty"`
+	Cut      bool            `cbor:"6,keyasint,omitempty"` // the end of Top did not fit into the answer
 }
 
 type rankedSession struct {
@@ -52,11 +54,18 @@ func (f *Fleet) answerRank(ctx context.Context, r rankRequest) (rankReply, error
 		Limit: min(max(r.Limit, 1), maxPage),
 	})
 	out := rankReply{Epoch: f.epoch, Sessions: ranking.Sessions, Bytes: ranking.Bytes, Elapsed: ranking.Elapsed}
+	size := 64 // for the rest of the reply
 	for _, top := range ranking.Top {
 		page, _ := f.entrance.ListSessions(proxy.SessionFilter{}, top.ID-1, 1)
-		if len(page) == 1 && page[0].ID == top.ID { // otherwise the session has just ended
-			out.Top = append(out.Top, rankedSession{newSession(&page[0]), top.FromDevice, top.ToDevice})
+		if len(page) == 0 || page[0].ID != top.ID { // the session has just ended
+			continue
 		}
+		s := newSession(&page[0])
+		if size += 32 + s.size(); size > peer.MaxCallReply { // 32 bytes are for its traffic
+			out.Cut = true
+			break
+		}
+		out.Top = append(out.Top, rankedSession{s, top.FromDevice, top.ToDevice})
 	}
 	if f.handOver.Load().Split() { // sessions left this process during the window
 		return rankReply{}, newUpgradingError()
@@ -84,7 +93,9 @@ func (f *Fleet) RankSessions(ctx context.Context, q api.RankingQuery) client.Ses
 			defer mu.Unlock()
 			if err == nil {
 				f.mergeRanking(&out, id, &request, &reply)
-				return
+				if !reply.Cut {
+					return
+				}
 			}
 			out.Partial, out.Missing = true, append(out.Missing, string(id))
 			if errors.Is(err, fsm.ErrUnsupported) {

@@ -33,6 +33,7 @@ type seriesRequest struct {
 type seriesReply struct {
 	Applied []byte      `cbor:"1,keyasint,omitempty"` // uint64 for each step, big-endian
 	Rows    []seriesRow `cbor:"2,keyasint,omitempty"`
+	Cut     bool        `cbor:"3,keyasint,omitempty"` // some rows did not fit into the answer
 }
 
 type seriesRow struct {
@@ -64,7 +65,7 @@ func (f *Fleet) answerSeries(_ context.Context, r seriesRequest) (out seriesRepl
 			}
 			continue
 		}
-		if len(out.Rows) < maxSeriesRows-1 {
+		if out.Cut = len(out.Rows) == maxSeriesRows-1; !out.Cut {
 			out.Rows = append(out.Rows, seriesRow{row.Name, row.Label, packed(row.Values)})
 		}
 	}
@@ -94,6 +95,9 @@ func (f *Fleet) ListSeries(ctx context.Context, q client.SeriesQuery) (client.Se
 	answers, missing := askAll[seriesReply](ctx, &f.gateways, callSeries, request)
 	var pasts []*past
 	for _, a := range answers {
+		if a.reply.Cut {
+			missing = append(missing, a.gateway)
+		}
 		pasts = append(pasts, newPast(a.gateway, &a.reply, int(request.To-request.From)+1))
 	}
 	end := lastStep(pasts)

@@ -110,6 +110,10 @@ func TestSeriesSize(t *testing.T) {
 	if err != nil || len(reply) > peer.MaxCallReply || len(reply) < peer.MaxCallReply/2 {
 		t.Errorf("%d bytes, %v", len(reply), err)
 	}
+	got, err := w.of("a").ListSeries(t.Context(), client.SeriesQuery{Since: time.Hour, Step: time.Minute})
+	if err != nil || !got.Partial {
+		t.Errorf("an answer without some rows looks complete: %v", err)
+	}
 }
 
 // TestSeriesOfLargestClusters has a large cluster without records, on another gateway, that loses all its sessions.

@@ -27,6 +27,9 @@ const (
 	// A new leader keeps the alarms of the last one while it gathers evidence: briefly if it finds nothing wrong.
 	minInherit = 6 * time.Second
 	maxInherit = 15 * time.Second
+	// silentGrace is how long the judge changes nothing while a running gateway does not answer. After that it judges
+	// without that gateway, so that one broken gateway cannot hide an outage.
+	silentGrace = 10 * time.Second
 )
 
 // Judge judges the broker clusters. All exported fields but Upgrading are required.
@@ -43,6 +46,9 @@ type Judge struct {
 	clusters  map[fsm.ClusterID]clusterState
 	alarms    map[string]string // texts by name; replaced, never changed
 	inherited map[string]string // from the last leader, until this one has judged
+
+	partial      bool      // a running gateway gave no answer in this round
+	partialSince time.Time // since when all rounds were partial
 }
 
 // clusterState is what one round leaves for the next.
@@ -54,7 +60,7 @@ type clusterState struct {
 
 // Lead judges until ctx ends. Only one call may run at a time.
 func (j *Judge) Lead(ctx context.Context) {
-	j.clusters = nil
+	j.clusters, j.partialSince = nil, time.Time{}
 	j.inherited = j.AskSelf(health.Question{Recall: true}).Alarms
 	j.setAlarms(nil)
 	defer func() { // the next leader raises them
@@ -76,6 +82,9 @@ func (j *Judge) Lead(ctx context.Context) {
 
 // hasDoubts reports whether the last round found anything wrong.
 func (j *Judge) hasDoubts() bool {
+	if j.partial {
+		return true
+	}
 	for _, c := range j.clusters {
 		if c.suspected || !c.failingSince.IsZero() {
 			return true
@@ -85,9 +94,15 @@ func (j *Judge) hasDoubts() bool {
 }
 
 func (j *Judge) judgeClusters(ctx context.Context, topo *fsm.Topology) {
+	j.partial = false
 	reports := j.gatherReports(ctx, topo)
 	samples := j.gatherSamples(ctx, topo, reports)
-	if ctx.Err() != nil {
+	if !j.partial {
+		j.partialSince = time.Time{}
+	} else if j.partialSince.IsZero() {
+		j.partialSince = time.Now()
+	}
+	if ctx.Err() != nil || j.partial && time.Since(j.partialSince) < silentGrace {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
@@ -117,6 +132,14 @@ func (j *Judge) judgeClusters(ctx context.Context, topo *fsm.Topology) {
 	j.setAlarms(texts)
 }
 
+// askGateways returns the reports that came, and notes if one is missing.
+func (j *Judge) askGateways(ctx context.Context, q health.Question) []health.Report {
+	all := j.AskAll(ctx, q)
+	answered := slices.DeleteFunc(all, func(r health.Report) bool { return r.Silent })
+	j.partial = j.partial || len(answered) < len(all)
+	return answered
+}
+
 // gatherReports has the other gateways probe only the nodes that do not answer this one. So a working node gets the
 // same number of probes from 3 gateways as from 30.
 func (j *Judge) gatherReports(ctx context.Context, topo *fsm.Topology) []health.Report {
@@ -135,7 +158,7 @@ func (j *Judge) gatherReports(ctx context.Context, topo *fsm.Topology) []health.
 	doubted := slices.DeleteFunc(watched, func(id fsm.NodeID) bool {
 		return own.Votes[id] == health.Answers || own.Votes[id] == health.NoVote
 	})
-	return append(j.AskAll(ctx, health.Question{Nodes: doubted, Alarms: j.alarms}), health.Report{Votes: own.Votes})
+	return append(j.askGateways(ctx, health.Question{Nodes: doubted, Alarms: j.alarms}), health.Report{Votes: own.Votes})
 }
 
 // gatherSamples merges the samples of the clusters whose summaries look bad. Summaries count a device at each gateway.
@@ -150,7 +173,7 @@ func (j *Judge) gatherSamples(
 		}
 	}
 	for chunk := range slices.Chunk(ids, samplesAtOnce) {
-		for _, r := range j.AskAll(ctx, health.Question{Samples: chunk}) {
+		for _, r := range j.askGateways(ctx, health.Question{Samples: chunk}) {
 			for _, id := range chunk {
 				samples[id].Merge(r.Samples[id])
 			}
@@ -195,6 +218,9 @@ func (j *Judge) setAlarms(texts map[string][]string) {
 		}
 		if len(list) > 0 {
 			delete(j.inherited, name)
+			if j.partial {
+				list = append(list, "not all gateways answered")
+			}
 		}
 		j.alarms[name] = cmp.Or(strings.Join(list, "; "), j.inherited[name])
 		j.SetAlarm(name, j.alarms[name])

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/proxy/cause"
 	"github.com/turnout-mqtt/turnout/proxy/health"
 	"github.com/turnout-mqtt/turnout/test/harness/tables"
@@ -22,6 +23,8 @@ import (
 
 // world has a judge, the monitors of three gateways and a cluster of one node, on the clock of synctest.
 type world struct {
+	silent atomic.Bool // the last gateway runs and does not answer
+
 	*tables.Tables
 	t        *testing.T
 	cluster  fsm.ClusterID
@@ -85,6 +88,9 @@ func (w *world) elect(gateway int) {
 		AskAll: func(_ context.Context, q health.Question) (reports []health.Report) {
 			for _, m := range w.monitors {
 				reports = append(reports, m.Answer(q))
+			}
+			if w.silent.Load() {
+				reports[len(reports)-1] = health.Report{Silent: true}
 			}
 			return reports
 		},
@@ -278,5 +284,23 @@ func TestDeviceAlarms(t *testing.T) {
 		w.expectState("cluster_refusing", fsm.NodeUp)
 		time.Sleep(health.Memory)
 		w.expectState("", fsm.NodeUp)
+	})
+}
+
+func TestSilentGatewayDelaysTheVerdict(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.silent.Store(true)
+		w.setProbeResult(cause.Refused)
+		time.Sleep(silentGrace - time.Second)
+		if w.Topology().ClusterByID(w.cluster).Nodes[0].State != fsm.NodeUp {
+			t.Error("the node is down before all gateways have voted")
+		}
+		time.Sleep(time.Minute)
+		w.withLock(func() {
+			if text := w.alarms[peer.AlarmClusterDown]; !strings.Contains(text, "not all gateways answered") {
+				t.Errorf("alarm: %q", text)
+			}
+		})
 	})
 }

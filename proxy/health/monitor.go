@@ -45,6 +45,8 @@ type Report struct {
 	Clusters map[fsm.ClusterID]Summary `cbor:"2,keyasint,omitempty"`
 	Samples  map[fsm.ClusterID]Sample  `cbor:"3,keyasint,omitempty"`
 	Alarms   map[string]string         `cbor:"4,keyasint,omitempty"` // with Recall
+	// Silent marks an empty report that stands for running gateways without an answer.
+	Silent bool `cbor:"-"`
 }
 
 // NewMonitor allocates. It sends no probe before Run.
