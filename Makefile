@@ -111,8 +111,10 @@ check-modules: ## download and verify the dependencies of every module; fails if
 	$(call in-modules,$(MODULES),$(GO) mod download && $(GO) mod verify && $(GO) mod tidy -diff)
 
 fuzz: ## every fuzz target for FUZZTIME each
-	@$(call in-modules,$(MODULES),for pkg in $$($(GO) list ./...); do \
-	  for target in $$($(GO) test -list '^Fuzz' $$pkg | grep '^Fuzz'); do \
+	@$(call in-modules,$(MODULES),for pkg in $$($(GO) list -f '{{.Dir}}' ./...); do \
+	  grep -qs '^func Fuzz' $$pkg/*_test.go || continue; \
+	  targets=$$($(GO) test -list '^Fuzz' $$pkg) || exit 1; \
+	  for target in $$(echo "$$targets" | grep '^Fuzz'); do \
 	    echo "== $$pkg $$target"; \
 	    $(GO) test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 20x $$pkg || exit 1; \
 	  done; \
