@@ -21,6 +21,16 @@ func TestRetainedFollowMoveAndRevert(t *testing.T) {
 	})
 }
 
+func TestCopyOutlastsARateLimit(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.publish(values{"config": "2"})
+		w.store(east, values{"config": "1"})
+		w.dropsUntil = time.Now().Add(30 * time.Second)
+		w.arrive(east)
+		w.wantRetained(fsm.RetainedConflict, values{"config": "2"})
+	})
+}
+
 func TestValuePublishedDuringTheCopyWins(t *testing.T) {
 	for _, cutOff := range []bool{false, true} {
 		for _, delay := range []time.Duration{prepareWait / 2, 2 * prepareWait} {

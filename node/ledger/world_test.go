@@ -40,7 +40,8 @@ type world struct {
 	cutOff, gone atomic.Bool // the other gateway does not answer; the device has left
 	calls        atomic.Int32
 	listed       *driver.Subscribed
-	receipts     sync.Map // the retained.Message with the receipt of the device, by place
+	dropsUntil   time.Time // the brokers acknowledge the writes of a copy without storing them
+	receipts     sync.Map  // the retained.Message with the receipt of the device, by place
 
 	mu     sync.Mutex
 	stored map[fsm.Place]values
@@ -89,6 +90,9 @@ func (w *world) ListSubscriptions(context.Context, string) (*driver.Subscribed, 
 
 func (w *world) Exchange(ctx context.Context, at fsm.Place, r retained.Request) (retained.Listing, error) {
 	for _, m := range r.Publish {
+		if time.Now().Before(w.dropsUntil) {
+			break
+		}
 		if topic, ofDevice := strings.CutPrefix(m.Topic, prefix); ofDevice {
 			w.store(at, values{topic: m.Payload})
 		} else {
