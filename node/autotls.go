@@ -90,6 +90,20 @@ func (c *Config) PrepareTLS(ctx context.Context, environ []string) error {
 	return derivePeerAddresses(&c.Peer, seed)
 }
 
+// RefuseOtherInvite stops a start with an invite that the data directory did not come from. The directory is then
+// probably a copy, and the gateway would run under the id of its original. It must precede [Config.PrepareTLS].
+func (c *Config) RefuseOtherInvite(ctx context.Context, environ []string) error {
+	dir := invite.DirIn(c.DataDir)
+	token, _ := c.readInvite(environ) // PrepareTLS reports an invite that is needed and unreadable
+	certificate, err := dir.Certificate()
+	if token == nil || err != nil || dir.HasOtherAuthority(*token) || !dir.HasOtherOrigin(ctx, *token) {
+		return nil
+	}
+	return fmt.Errorf("%s holds the data of gateway %s, which did not join with this invite: if this host is a clone, "+
+		"move the directory aside and start again to join as a new gateway; if it is %[2]s, start without the invite",
+		c.DataDir, certificate.Subject.CommonName)
+}
+
 // LacksCertificate reports whether [Config.PrepareTLS] would redeem an invite or create an authority.
 func (c *Config) LacksCertificate() bool {
 	_, err := invite.DirIn(c.DataDir).Certificate()

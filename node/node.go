@@ -142,6 +142,7 @@ func New(c Config, o Options) (*Node, error) {
 		Tables: n.tables, Seed: fsm.Settings{Identity: c.Bootstrap.Identity, Unknown: *c.Bootstrap.policy()},
 		Streams: map[string]peer.StreamHandler{directory.StreamName: n.directory.ServeStream},
 		Calls:   calls, Listen: o.Listen, Logger: part("peer"), Registerer: o.Registerer, Guests: n.invites.guests(),
+		FindEarlierCluster: c.findEarlierCluster,
 	})
 	if err != nil {
 		return nil, err
@@ -192,6 +193,7 @@ func New(c Config, o Options) (*Node, error) {
 			n.fleet.NoteConnections(batch, lost)
 			n.webhook.NoteConnections(batch, lost)
 		},
+		Detached:       n.peer.Detached,
 		Registry:       n.registry,
 		Ledger:         n.ledger,
 		SpareProcessor: o.Alone,
@@ -291,6 +293,7 @@ func (n *Node) openListeners(ctx context.Context) (context.Context, error) {
 	n.wg.Go(func() { n.fleet.RunEvents(duties) })
 	n.wg.Go(func() { n.registry.Run(duties) })
 	n.wg.Go(func() { n.files.Run(duties, n.look, func() { n.judgeFiles(time.Now()) }) })
+	n.wg.Go(func() { n.closeWhileDetached(duties) })
 	n.wg.Go(func() { n.watchPorts(duties) })
 	if n.config.Backup.Dir != "" {
 		n.wg.Go(func() { n.peer.RunWhileLeader(duties, n.backups.run) })

@@ -36,6 +36,8 @@ type Options struct {
 	MayPlace func() bool
 	// CaughtUp reports whether the tables have caught up with a leader since the start. Devices that are routed before are counted. nil: always.
 	CaughtUp func() bool
+	// Detached reports that the tables are not the cluster's, so that every device is refused. nil: never.
+	Detached func() bool
 	// Notes is told what happened to devices, in batches, and how many more entries were lost since the last call. It must neither wait nor keep
 	// the batch. nil: nobody is told.
 	Notes func(batch []connlog.Entry, lost int)
@@ -64,6 +66,7 @@ type Gateway struct {
 	tables      *fsm.Tables
 	mayPlace    func() bool
 	caughtUp    func() bool
+	detached    func() bool
 	metrics     *Metrics
 	views       *views
 	health      *health.Tracker
@@ -136,6 +139,9 @@ func New(cfg Config, o Options) (*Gateway, error) {
 	if o.CaughtUp == nil {
 		o.CaughtUp = func() bool { return true }
 	}
+	if o.Detached == nil {
+		o.Detached = func() bool { return false }
+	}
 	if o.MayPlace == nil {
 		o.MayPlace = func() bool { return true }
 	}
@@ -145,6 +151,7 @@ func New(cfg Config, o Options) (*Gateway, error) {
 	}
 	g := &Gateway{
 		cfg: cfg, listen: o.Listen, log: o.Logger, tables: o.Tables, mayPlace: o.MayPlace, caughtUp: o.CaughtUp, metrics: m, health: health.NewTracker(o.Now),
+		detached: o.Detached,
 		bindings: newBindingWriter(o.Proposer, o.Logger, m.bindings), ruleBinds: newRuleBindingWriter(o.Proposer, o.Logger, m.bindings),
 		lingerTime: lingerTime, retries: budget.NewRetries(o.Now), traffic: &trafficCounters{loops: runtime.GOMAXPROCS(0)},
 		descriptors: descriptors(), begun: make(chan []Begun, begunQueued), elsewhere: o.Elsewhere, spare: o.SpareProcessor,

@@ -29,7 +29,7 @@ func (p *pendingConn) route(c *mqtt.Connect) bool {
 	random := rand.Uint64()
 	for range 4 { // again if the topology changed meanwhile, so that record and topology match
 		v = g.views.get()
-		if v.Identity == nil {
+		if v.Identity == nil || g.detached() {
 			p.refuse(result(route.NotReady))
 			return false
 		}

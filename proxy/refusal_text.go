@@ -34,7 +34,7 @@ var refusalTexts = map[result]string{
 	result(route.NoCluster):       "the cluster of the device does not exist, or there is none for new devices; see turnout device route",
 	result(route.NoNode):          "the cluster of the device has no node with an address; see turnout cluster node list",
 	result(route.PinGone):         "the device is strictly pinned to a node that has left the cluster",
-	result(route.NotReady):        "this gateway has not caught up with the others since its start",
+	result(route.NotReady):        "this gateway has not caught up with the others since its start, or is detached from them",
 	result(route.RegistryRefused): "the registry of the policy ask refuses the device",
 	result(route.RegistryLater):   "the registry of the policy ask has no place for the device yet",
 	result(route.RegistryFailed):  "the device is unknown, and the registry of the policy ask did not say where it belongs",

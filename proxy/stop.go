@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/evict"
@@ -17,6 +18,16 @@ func (g *Gateway) Drain(ctx context.Context, perSecond int, reference string) er
 	e := session.NewEnding(fsm.CloseDisconnect, relay.CauseDrained)
 	e.Reference = reference
 	return evict.CloseAll(ctx, g.sessions, perSecond, e, func() bool { return g.pendingCount.Load() > 0 })
+}
+
+// CloseDetached closes perSecond sessions a second, until none is left, Options.Detached turns false or ctx ends.
+func (g *Gateway) CloseDetached(ctx context.Context, perSecond int) {
+	e := session.NewEnding(fsm.CloseDisconnect, relay.CauseDrained)
+	for g.detached() && g.sessions.Len() > 0 && ctx.Err() == nil {
+		round, cancel := context.WithTimeout(ctx, time.Second)
+		_ = evict.CloseAll(round, g.sessions, perSecond, e, nil) // it fails only when the round is over
+		cancel()
+	}
 }
 
 func (g *Gateway) hurryPending() {

@@ -85,8 +85,8 @@ func (a *app) gatewayRemove() *cobra.Command {
 		Use: "remove ID|NAME", Short: "Remove a gateway from the cluster for good", Args: cobra.ExactArgs(1),
 		ValidArgsFunction: a.completeGateway,
 		Long: `Remove a gateway from the cluster for good: its vote, if it has one, and its row in the list. A gateway that answers and is not draining is
-removed only with --force. A gateway whose vote the others need is never removed. A removed gateway does not come back by itself; with an
-empty data directory it joins as a new one.`,
+removed only with --force. A gateway whose vote the others need is never removed. A removed gateway does not come back by itself.
+Move its data directory aside and keep it; then it can join as a new gateway.`,
 	}
 	force := c.Flags().Bool("force", false, "remove the gateway even if it answers and is not draining")
 	w := addWriteFlags(c)

@@ -27,8 +27,8 @@ gateway, which must be stopped, and contacts no other gateway. Without --yes it 
 
 Every entry of the log counts as committed, so that no acknowledged write is lost. The old files are kept in before-recovery-….
 
-All other gateways must come back with an empty data directory. A gateway with its old directory is refused, and must never be a survivor
-later.`,
+All other gateways must join as new ones: move their data directories aside and keep them, because one may hold the
+CA's key. A gateway with its old directory is refused, and must never be a survivor later.`,
 		Example: `  turnout gateway recover --config /etc/turnout.yaml
   turnout gateway recover --config /etc/turnout.yaml --survivor 3d3b…@gw-3.example:7400 --yes`,
 	}

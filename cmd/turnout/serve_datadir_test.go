@@ -1,14 +1,10 @@
 package main
 
 import (
-	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/turnout-mqtt/turnout/test/harness/await"
 )
 
 func TestAddedConfigDoesNotForgetData(t *testing.T) {
@@ -24,25 +20,16 @@ func TestAddedConfigDoesNotForgetData(t *testing.T) {
 	}
 }
 
-func TestFirstGatewayWithLostDiskIsNotReady(t *testing.T) {
-	first := startQuick(t, t.TempDir(), "--auto-tls")
-	file := filepath.Join(t.TempDir(), "invite")
-	if err := os.WriteFile(file, []byte(first.run("gateway", "invite")), 0o600); err != nil {
-		t.Fatal(err)
+// The test cannot use the real default directory, so it passes its own.
+func TestRemovedConfigDoesNotForgetData(t *testing.T) {
+	t.Parallel()
+	system, quick := t.TempDir(), t.TempDir()
+	service := startQuick(t, system)
+	if err := refuseForgottenData(quick, system, quick); err != nil {
+		t.Errorf("beside a running gateway: %v", err)
 	}
-	second := startQuick(t, t.TempDir(), "--invite-file", file)
-	defer second.stop()
-	first.stop()
-	stranger := &quickGateway{t: t, server: startServe(t, quickArgs(t.TempDir(), "--auto-tls", "--peer", first.peer)...)}
-	defer stranger.stop()
-	api := stranger.next(t, stranger.stdout, ` api=(\S+)`)[1]
-	await.True(t, "the stranger names the way out", func() bool {
-		r, err := http.Get("http://" + api + "/readyz")
-		if err != nil {
-			return false
-		}
-		defer r.Body.Close()
-		body, _ := io.ReadAll(r.Body)
-		return r.StatusCode != http.StatusOK && strings.Contains(string(body), "an existing cluster expects")
-	})
+	service.stop()
+	if err := refuseForgottenData(quick, system, quick); err == nil || !strings.HasPrefix(err.Error(), system) {
+		t.Errorf("beside unused data: %v", err)
+	}
 }

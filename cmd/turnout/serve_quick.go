@@ -38,8 +38,8 @@ func (a *app) configureServe(
 	if err != nil {
 		return cfg, err
 	}
-	if system := node.DefaultConfig().DataDir; !chosen && cfg.DataDir == system {
-		if err := refuseForgottenData(system, a.stateDir()); err != nil {
+	if system := node.DefaultConfig().DataDir; !chosen && (quick || cfg.DataDir == system) {
+		if err := refuseForgottenData(cfg.DataDir, system, a.stateDir()); err != nil {
 			return cfg, err
 		}
 	}
@@ -65,6 +65,11 @@ func (a *app) configureServe(
 		if !cfg.Peer.AutoTLS && !c.Flags().Changed("peer") && !a.hasVariable("PEER__") {
 			avoidTakenPort(&cfg.Peer.Address, old.PeerAddress)
 			avoidTakenPort(&cfg.Peer.GossipAddress, old.GossipAddress)
+		}
+	}
+	if a.process.Predecessor == nil { // a successor continues a gateway that already runs
+		if err := cfg.RefuseOtherInvite(ctx, a.environ); err != nil {
+			return cfg, err
 		}
 	}
 	err = cfg.PrepareTLS(ctx, a.environ)

@@ -35,6 +35,13 @@ groups:
           summary: "Gateway {{ $labels.instance }} was removed from its cluster and still runs"
           description: "It no longer receives updates and routes by its old tables."
           runbook: docs/alerts.md#turnoutgatewayremoved
+      - alert: TurnoutGatewayDetached
+        expr: turnout_alarm{alarm="detached"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Gateway {{ $labels.instance }} is a clone, or may have founded a second cluster"
+          description: "It may refuse all devices. GET /v1/status names the way out."
+          runbook: docs/alerts.md#turnoutgatewaydetached
       - alert: TurnoutGossipSplit
         expr: sum without (state) (turnout_gossip_members{state="alive"}) < turnout_roster_gateways
         for: 5m

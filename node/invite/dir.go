@@ -27,9 +27,10 @@ const (
 	fileKey          = "gateway.key"
 	fileAuthority    = "ca.crt"
 	fileGossipKeys   = "gossip.keys"
-	fileSeed         = "join"         // only on invited gateways
-	fileAuthorityKey = "ca.key"       // only on the gateway with the authority
-	fileInvites      = "invites.json" // likewise
+	fileSeed         = "join"          // only on invited gateways
+	fileUsedInvite   = "invite.sha256" // likewise; earlier releases did not write it
+	fileAuthorityKey = "ca.key"        // only on the gateway with the authority
+	fileInvites      = "invites.json"  // likewise
 
 	maxFileBytes = 1 << 20
 )
@@ -111,6 +112,7 @@ func (d Dir) Redeem(ctx context.Context, t Token, who Applicant) error {
 	if err := errors.Join(
 		d.writePEM(fileAuthority, "CERTIFICATE", r.Authority),
 		durable.WriteFile(d.path(fileGossipKeys), r.GossipKeys),
+		d.rememberInvite(t),
 		durable.WriteFile(d.path(fileSeed), []byte(r.GossipAddress+"\n")),
 	); err != nil {
 		return err

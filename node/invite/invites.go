@@ -85,7 +85,7 @@ func (a *Authority) redeemInvite(req request, csr *x509.CertificateRequest, log 
 	case !known:
 		return reply{}, errors.New("the invite is unknown, or expired more than a day ago; " + adviceNewInvite)
 	case r.KeyHash != "" && r.KeyHash != keyHash:
-		return reply{}, fmt.Errorf("the invite was already used by %s at %s; %s",
+		return reply{}, fmt.Errorf(refusalUsed+" %s at %s; %s",
 			r.Name, r.Used.Format(time.RFC3339), adviceNewInvite)
 	case !now.Before(r.Expires):
 		return reply{}, fmt.Errorf("the invite expired at %s; %s", r.Expires.Format(time.RFC3339), adviceNewInvite)
@@ -115,9 +115,9 @@ func admitApplicant(who Applicant, cluster Cluster, records map[string]record, n
 	wanted, ok := credentials.Label(who.Name)
 	switch {
 	case !ok || !wire.IsID(who.ID):
-		return "", errors.New("the gateway's name or id is malformed")
+		return "", errors.New(refusalMalformed)
 	case who.Cluster != "" && who.Cluster != cluster.ID:
-		return "", errors.New("the data directory belongs to another cluster than the invite; use an empty one")
+		return "", errors.New("the data directory belongs to another cluster than the invite; use another one")
 	}
 	taken := map[string]bool{}
 	for _, m := range cluster.Members {

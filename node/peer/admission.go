@@ -129,7 +129,7 @@ func (a *admission) admit(ctx context.Context, node *consensus, req joinRequest)
 func (a *admission) checkReachable(ctx context.Context, at link.Target) (statusReply, error) {
 	if at.ID == a.id {
 		if at.Address != a.address {
-			return statusReply{}, errors.New("it is the leader's own id, with another address")
+			return statusReply{}, errors.New(copiedLeader)
 		}
 		return statusReply{}, nil
 	}

@@ -27,6 +27,7 @@ const (
 	alarmExpiry   = "certificate_expiry"
 	alarmReload   = "certificate_reload" // the files of peer.tls cannot be read; what was read before stays
 	alarmConflict = "gossip_conflict"
+	alarmDetached = "detached" // this gateway is a clone, or has founded a second cluster
 	alarmKey      = "gossip_key"
 	alarmDiffer   = "tables_differ" // the leader found tables that are not like its own
 	alarmLeader   = "no_leader"     // longer than an election takes: devices are served, nothing is written

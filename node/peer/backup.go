@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -71,7 +73,16 @@ func (p *Peer) RestoreSnapshot(ctx context.Context, r io.Reader, o backup.Restor
 	if c == nil || !o.DryRun && c.State() != raft.Leader {
 		return backup.Report{}, p.notLeader(c)
 	}
-	return p.backups.Restore(ctx, r, restoreTarget{p, c}, o)
+	report, err := p.backups.Restore(ctx, r, restoreTarget{p, c}, o)
+	if isDiskFull(err) {
+		err = refuseFullRestore()
+	}
+	return report, err
+}
+
+func refuseFullRestore() error {
+	const text = "nothing was restored: the disk of the leader is full"
+	return &fsm.Error{Code: fsm.CodeNoLeader, Item: -1, Message: text, Cause: fsm.ErrDiskFull}
 }
 
 // SetBackupAlarm switches the alarm about scheduled backups on, or off for an empty text.
@@ -130,6 +141,7 @@ func (t restoreTarget) Install(ctx context.Context, s *backup.Snapshot) error {
 	}
 	if err == nil {
 		p.alarms.set(alarmRestore, "")
+		p.membership.forgetSign()
 		p.logger.Info("backup restored", "index", s.Index())
 		return nil
 	}
@@ -137,6 +149,10 @@ func (t restoreTarget) Install(ctx context.Context, s *backup.Snapshot) error {
 	if transfer.Refuse() || p.tables.Index() < s.Index() && ctx.Err() == nil {
 		if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, errNotProposed) {
 			return noLeader("this gateway is no longer the leader; nothing was restored")
+		}
+		// Raft passes on only the text of the cause.
+		if strings.Contains(err.Error(), syscall.ENOSPC.Error()) || isDiskFull(p.diskHealth().SnapshotErr) {
+			return refuseFullRestore()
 		}
 		return fsm.NewError(fsm.CodeConflict, "", "Raft refused the backup; nothing was restored, try again")
 	}

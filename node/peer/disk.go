@@ -54,7 +54,7 @@ func diskAlarms(h raftstore.Health) map[string]string {
 		text[alarmDiskFull] = "no space left on the file system of data_dir: writes wait, and this gateway routes devices by the tables in memory"
 	case h.WriteErr != nil:
 		text[alarmDiskFail] = fmt.Sprintf("data_dir: %v; writes wait, and this gateway routes devices by the tables in memory", h.WriteErr)
-	case errors.Is(h.SnapshotErr, syscall.ENOSPC) || errors.Is(h.SnapshotErr, syscall.EDQUOT):
+	case isDiskFull(h.SnapshotErr):
 		text[alarmDiskFull] = "the file system of data_dir is too full for a snapshot"
 		if h.Tight {
 			text[alarmDiskFull] += "; this gateway takes no writes as a leader"
@@ -216,4 +216,8 @@ func (c *core) leaderDiskRefusal(ctx context.Context) error {
 		return nil
 	}
 	return &fsm.Error{Code: fsm.CodeNoLeader, Item: -1, Message: "nothing was written: the disk of the leader is full", Cause: fsm.ErrDiskFull}
+}
+
+func isDiskFull(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }

@@ -30,6 +30,8 @@ type Options struct {
 	Streams map[string]StreamHandler
 	Guests  *Guests // nil: every client needs a certificate
 	Timing  Timing
+	// FindEarlierCluster describes a sign that this gateway had a cluster before; empty for none. It may be nil.
+	FindEarlierCluster func() string
 	// Now is the wall clock by which certificates are judged and clocks compared, nil for time.Now. Raft and every timer go by the
 	// monotonic clock whatever it says.
 	Now        func() time.Time

@@ -189,7 +189,7 @@ func (p *Peer) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p.membership.loadExpected()
+	p.membership.loadSign()
 	p.link = p.newLink(listener)
 	p.expose(p.link.Abort)
 	if p.address, err = advertised(p.config.Address, p.config.Advertise, listener.Addr()); err != nil {
@@ -212,6 +212,7 @@ func (p *Peer) open(ctx context.Context) error {
 	if err := p.membership.resume(); err != nil {
 		return err
 	}
+	p.membership.judgeDetachment()
 	p.leaders.last = time.Now()
 	p.metrics.peer.Store(p)
 	p.spawn(p.membership.enrol)

@@ -3,7 +3,6 @@ package peer
 import (
 	"context"
 	"errors"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -39,6 +38,7 @@ func (m *membership) stayRegistered() {
 		if c == nil || m.ctx.Err() != nil {
 			continue
 		}
+		m.judgeDetachment()
 		_, led := c.leader()
 		if led {
 			lost = time.Now()
@@ -112,7 +112,7 @@ func (m *membership) register(c *consensus) {
 		var reply joinReply
 		err := m.link.Call(ctx, to, pathJoin, req, &reply)
 		if err == nil {
-			m.noteCopied(false)
+			m.detached.copied.Store(false)
 			m.removal.confirmed.Store(false)
 			return
 		}
@@ -122,8 +122,7 @@ func (m *membership) register(c *consensus) {
 			m.setRemoved(true)
 			return
 		}
-		if refused != nil && strings.Contains(refused.Message, copiedData) {
-			m.noteCopied(true)
+		if refused != nil && m.noteRefusal(refused.Message) {
 			return
 		}
 		m.logger.Info("leader not told of this gateway's address", "member", to.ID, "error", err)

@@ -84,7 +84,9 @@ func (p *Peer) Status() Status {
 		ID: p.id, Name: p.opts.Name, ClusterID: p.ClusterID(), State: StateEmpty, LastContact: -1,
 		TableIndex: p.tables.Index(), Complete: p.complete.Load(), Ready: p.Ready(), PeerAddress: p.Addr(), GossipAddress: p.GossipAddr(),
 	}
-	s.Detached = p.membership.describeDetachment()
+	if reason := p.membership.detached.reason.Load(); reason != nil {
+		s.Detached = *reason
+	}
 	s.Provisional, s.Disk = p.resumed.Load() && !s.Complete, diskStatus(p.diskHealth())
 	s.Alarms = p.alarms.list()
 	if text := p.membership.problem.Load(); text != nil {

@@ -85,6 +85,9 @@ func (srv *Server) refuseConnection(l *Listener, client preface.Client, c *mqtt.
 
 // checkConnect refuses what no broker needs to see, and finds the key that blocks apply to.
 func (s *session) checkConnect() error {
+	if detached := s.srv.opts.Detached; detached != nil && detached() {
+		return &refusal{mqtt.RefuseServerUnavailable, "the gateway is detached from its cluster; see turnout status"}
+	}
 	c, settings := &s.connect, s.srv.opts.Tables.Topology().Settings
 	identity, err := route.ParseIdentity(settings.Identity)
 	if err != nil {

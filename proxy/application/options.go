@@ -32,6 +32,8 @@ type Options struct {
 	Tables *fsm.Tables
 	Log    ReplicatedLog
 	Router Router
+	// Detached reports that the tables are not the cluster's, so that every application is refused. nil: never.
+	Detached func() bool
 	// Dial returns a connection to a node that is ready for a CONNECT. Its error is shown to operators.
 	Dial func(ctx context.Context, c *fsm.Cluster, n fsm.Node, proxyHeader []byte) (net.Conn, error)
 	// AskGateways calls [Server.AnswerClaim] on all gateways that answer before ctx ends.

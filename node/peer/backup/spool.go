@@ -55,6 +55,10 @@ func (s *spool) receive(ctx context.Context, r io.Reader) error {
 	if err != nil {
 		return fmt.Errorf("receive backup: %w", err)
 	}
+	if n > s.limit && s.limit < MaxBytes {
+		return fsm.NewError(fsm.CodeInvalid, "",
+			"the disk of this gateway is too full: it has space for a backup of %d bytes; nothing was restored", s.limit)
+	}
 	if n > s.limit {
 		return fsm.NewError(fsm.CodeInvalid, "", "the backup is larger than %d bytes, for which this gateway has space", s.limit)
 	}

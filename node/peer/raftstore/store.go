@@ -58,7 +58,7 @@ type Store struct {
 }
 
 // advice ends the errors about data that cannot be used.
-const advice = "stop this gateway, move its data_dir away and start it empty: it joins its cluster as a new gateway. If no other gateway has the data, restore a backup"
+const advice = "stop this gateway, move its data_dir aside and keep it, and join as a new gateway with an invite or peer.join. If no other gateway has the data, restore a backup"
 
 // Open locks, opens and verifies the files in a directory, which it makes if necessary. It waits up to 5 seconds for another process that has
 // them open. Damaged data is [ErrDamaged], unless an older snapshot and the log can replace it.

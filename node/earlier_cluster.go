@@ -1,0 +1,41 @@
+package node
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/node/invite"
+)
+
+// detachedPoll is how often a gateway checks whether it holds sessions that it must not serve.
+const detachedPoll = time.Second
+
+// findEarlierCluster describes a file that only a gateway with a cluster writes. It is empty if there is none.
+func (c *Config) findEarlierCluster() string {
+	if invite.DirIn(c.DataDir).HasInvited() {
+		return "the CA in " + c.DataDir + " has issued invites for an earlier cluster"
+	}
+	if _, err := os.Stat(filepath.Join(c.DataDir, fileBrokers)); err == nil {
+		return c.DataDir + " holds files of an earlier cluster"
+	}
+	if names, _ := backupNames(c.Backup.Dir); len(names) > 0 {
+		return c.Backup.Dir + " holds backups of an earlier cluster"
+	}
+	return ""
+}
+
+// closeWhileDetached ends the sessions that began before the gateway learned that its tables are not the cluster's.
+func (n *Node) closeWhileDetached(ctx context.Context) {
+	for {
+		select {
+		case <-time.After(detachedPoll):
+		case <-ctx.Done():
+			return
+		}
+		if n.peer.Detached() {
+			n.gateway.CloseDetached(ctx, n.config.Shutdown.CloseRate)
+		}
+	}
+}
