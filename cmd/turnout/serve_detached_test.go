@@ -16,7 +16,10 @@ import (
 type site struct {
 	t      *testing.T
 	broker string
+	config string
 }
+
+const siteConfig = "peer: {gossip_address: '127.0.0.1:0'}\nupstream: {allow: [127.0.0.0/8]}\n"
 
 // siteGateway is a running gateway that need not be ready.
 type siteGateway struct {
@@ -34,13 +37,20 @@ func newSite(t *testing.T) site {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { broker.Close() })
-	return site{t, broker.Address()}
+	return site{t, broker.Address(), writeFile(t, "gw.yaml", siteConfig)}
 }
 
 func (s site) start(dir string, args ...string) *siteGateway {
 	s.t.Helper()
-	args = quickArgs(dir, append(args, "--broker", s.broker)...)
+	args = quickArgs(dir, append([]string{"--broker", s.broker, "--config", s.config}, args...)...)
 	g := &siteGateway{quickGateway: quickGateway{t: s.t, server: startServe(s.t, args...)}}
+	await.True(s.t, "the gateway starts or ends", func() bool { return len(g.stdout.out)+len(g.done) > 0 })
+	for len(g.done) > 0 && len(g.stderr.out) > 0 {
+		s.t.Log(<-g.stderr.out)
+	}
+	if len(g.done) > 0 {
+		s.t.Fatal("the gateway did not start")
+	}
 	line := g.next(s.t, g.stdout, `.* api=.*`)[0]
 	for field := range strings.FieldsSeq(line) {
 		switch key, value, _ := strings.Cut(field, "="); key {
@@ -93,6 +103,12 @@ func copyDirectory(t *testing.T, dir string) string {
 	clone := t.TempDir()
 	if err := os.CopyFS(clone, os.DirFS(dir)); err != nil {
 		t.Fatal(err)
+	}
+	keys, _ := filepath.Glob(filepath.Join(clone, "tls", "*"))
+	for _, key := range keys {
+		if err := os.Chmod(key, 0o600); err != nil {
+			t.Fatal(err)
+		}
 	}
 	return clone
 }
@@ -154,7 +170,7 @@ func TestDetachedGatewayClosesSessions(t *testing.T) {
 func TestLeftoversOfAClusterStopDevices(t *testing.T) {
 	s := newSite(t)
 	dir, backups := t.TempDir(), t.TempDir()
-	config := writeFile(t, "gw.yaml", "backup: {dir: "+backups+"}\nupstream: {allow: [127.0.0.0/8]}\n")
+	config := writeFile(t, "gw.yaml", siteConfig+"backup: {dir: "+backups+"}\n")
 	g := s.start(dir, "--auto-tls", "--config", config)
 	g.awaitServing()
 	g.invite()

@@ -1,7 +1,10 @@
 package link
 
 import (
+	"bytes"
 	"crypto/tls"
+	"io"
+	"net"
 	"slices"
 	"strings"
 
@@ -37,3 +40,27 @@ func watchTarget(config *tls.Config, self fsm.GatewayID, mistaken func()) *tls.C
 	}
 	return config
 }
+
+// recordHandshake is the first byte of a TLS connection (RFC 8446 section 5.1).
+const recordHandshake = 22
+
+// watchPlainPort is watchTarget for a port without TLS. An invited gateway that lost its disk has also lost its
+// certificate, but the members still dial it with TLS. The result reads conn from its first byte.
+func watchPlainPort(conn net.Conn, self fsm.GatewayID, mistaken func()) io.Reader {
+	var seen bytes.Buffer
+	if _, err := io.CopyN(&seen, conn, 1); err == nil && seen.Bytes()[0] == recordHandshake {
+		hello := io.MultiReader(bytes.NewReader([]byte{recordHandshake}), io.TeeReader(conn, &seen))
+		// Without a certificate, the handshake always fails after the ClientHello.
+		_ = tls.Server(silentConn{conn, hello}, watchTarget(&tls.Config{}, self, mistaken)).Handshake()
+	}
+	return io.MultiReader(&seen, conn)
+}
+
+// silentConn reads from another reader and sends nothing.
+type silentConn struct {
+	net.Conn
+	from io.Reader
+}
+
+func (c silentConn) Read(b []byte) (int, error)  { return c.from.Read(b) }
+func (c silentConn) Write(b []byte) (int, error) { return len(b), nil }

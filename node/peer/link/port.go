@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -261,7 +262,11 @@ func (p *port) handshake(c *peerConn, deadline time.Time) (*connListener, Refusa
 		}
 		certificate = chain[0]
 	}
-	h, err := ReadHello(c.Conn)
+	var from io.Reader = c.Conn
+	if certificate == nil && p.mistaken != nil {
+		from = watchPlainPort(c.Conn, p.self, p.mistaken)
+	}
+	h, err := ReadHello(from)
 	var refused *RefusedError
 	switch {
 	case errors.As(err, &refused):
