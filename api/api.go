@@ -59,7 +59,7 @@ type Options struct {
 	ClusterChecker ClusterChecker
 	// Adopter may be nil: then no cluster can be adopted.
 	Adopter Adopter
-	// Inviter may be nil: then there are no invites.
+	// Inviter may be nil: then there are no invites. If it is an InviteManager, they can be listed and revoked.
 	Inviter Inviter
 	// Upgrader may be nil: then no gateway can be upgraded.
 	Upgrader Upgrader

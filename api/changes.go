@@ -94,7 +94,17 @@ func (a *API) author(ctx context.Context) *fsm.Author {
 	if info == nil || a.tables.Topology().Features.Allowed() < fsm.FeaturesSecond {
 		return nil
 	}
-	return &fsm.Author{Token: authorText(info.token), Address: authorText(info.from), Millis: info.start.UnixMilli(), Request: info.id}
+	author := AuthorOf(ctx)
+	return &author
+}
+
+// AuthorOf says who sent the request that a context belongs to.
+func AuthorOf(ctx context.Context) fsm.Author {
+	info := infoFrom(ctx)
+	if info == nil {
+		return fsm.Author{}
+	}
+	return fsm.Author{Token: authorText(info.token), Address: authorText(info.from), Millis: info.start.UnixMilli(), Request: info.id}
 }
 
 // authorText makes a text one that a command may have. Names of tokens may have any character.

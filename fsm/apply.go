@@ -40,6 +40,8 @@ func (t *Tables) apply(index uint64, c Command) Result {
 		return t.applySeen(c)
 	case *Expire:
 		return t.applyExpire(index, c)
+	case *NoteInvite:
+		return t.applyNoteInvite(c)
 	case *PutRule:
 		return t.applyPutRule(index, c)
 	case *RemoveRule:

@@ -37,6 +37,8 @@ const (
 
 	KindPutApplication    Kind = 30
 	KindRemoveApplication Kind = 31
+
+	KindNoteInvite Kind = 50
 )
 
 // Command is one change of the tables. Validate checks everything that does not depend on the tables; it is called by
@@ -290,6 +292,8 @@ func newCommand(k Kind) Command {
 		return new(Seen)
 	case KindExpire:
 		return new(Expire)
+	case KindNoteInvite:
+		return new(NoteInvite)
 	case KindPutRule:
 		return new(PutRule)
 	case KindRemoveRule:

@@ -22,7 +22,7 @@ const (
 	// FeaturesFourth has even hash rings, and device records that say which connections they are for.
 	FeaturesFourth Features = 6
 
-	// Level7 has invites that can be listed and revoked, and the commands and fields whose method features names it.
+	// Level7 has invites in the history of changes, and the commands and fields whose method features names it.
 	Level7 Features = 7
 
 	// LatestFeatures is what this release knows.

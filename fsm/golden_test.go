@@ -120,7 +120,9 @@ func TestGoldenEntries(t *testing.T) {
 	for _, c := range goldenSecond() {
 		goldenEntry(t, fmt.Sprintf("entry-v1-%02d-%s.hex", c.Kind(), commandName(c)), c)
 	}
-	have := map[Kind]bool{}
+	goldenEntry(t, "entry-v1-50-NoteInvite.hex",
+		&NoteInvite{ID: "0123456789ab", Action: "use", Expires: "2030-05-01T12:00:00Z", Gateway: "gw-2"})
+	have := map[Kind]bool{KindNoteInvite: true}
 	for _, c := range slices.Concat(every(), goldenRules(), goldenMoves(), goldenApplications(), []Command{&SwitchStandby{}, &NoteSessions{}}) {
 		have[c.Kind()] = true
 	}

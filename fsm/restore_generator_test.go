@@ -53,6 +53,12 @@ var commandMakers = map[Kind]struct {
 	KindNoteDiscovery: {1, func(o operator) Command {
 		return &NoteDiscovery{Cluster: o.clusterName(), Trouble: orZero(o, "no answer")}
 	}},
+	KindNoteInvite: {1, func(o operator) Command {
+		return &NoteInvite{
+			ID: fmt.Sprint("invite-", o.IntN(4)), Action: pick(o.generator, "create", "use", "revoke"),
+			Expires: orZero(o, "2030-05-01T12:00:00Z"), Gateway: orZero(o, "gw-2"),
+		}
+	}},
 	KindRemoveRule: {1, func(o operator) Command {
 		name := o.pickRuleName()
 		return &RemoveRule{Name: name, IfVersion: o.guardRule(name)}

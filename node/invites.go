@@ -2,21 +2,17 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"io/fs"
 	"log/slog"
 	"time"
 
-	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/invite"
 	"github.com/turnout-mqtt/turnout/node/peer"
 )
 
 const (
-	callInvite = "invite"
 	// The delay between attempts to renew doubles from the first to the last.
 	firstRenewDelay = time.Second
 	lastRenewDelay  = time.Hour
@@ -39,6 +35,7 @@ func newInvites(c *Config, tables *fsm.Tables, log *slog.Logger) *invites {
 		var err error
 		v.authority, err = dir.OpenAuthority(v.describeCluster, time.Now, log)
 		if err == nil {
+			v.authority.CheckIssuer = v.checkNotRemoved
 			log.Info("this gateway holds the cluster's authority", "dir", dir)
 		} else if !errors.Is(err, fs.ErrNotExist) { // devices do not depend on it
 			log.Error("the authority is unusable, so invites and renewals fail", "error", err)
@@ -67,51 +64,6 @@ func (v *invites) describeCluster() invite.Cluster {
 		}
 	}
 	return c
-}
-
-// CreateInvite implements api.Inviter. It asks the running gateways in turn until one has the authority.
-func (v *invites) CreateInvite(ctx context.Context, ttl time.Duration) (out client.Invite, err error) {
-	if v.dir == "" {
-		return out, fsm.NewError(fsm.CodeConflict, "", "this gateway does not issue certificates: restart it with "+
-			"--auto-tls --peer HOST:7400, or, if it has your own certificate, add gateways with --join")
-	}
-	for _, m := range v.describeCluster().Members {
-		if !m.Alive {
-			continue
-		}
-		body, err := v.peer.Ask(ctx, m.ID, callInvite, []byte(ttl.String()))
-		if err == nil {
-			err = json.Unmarshal(body, &out)
-			return out, err
-		}
-		if code := fsm.CodeOf(err); code == fsm.CodeConflict || code == fsm.CodeInvalid || code == fsm.CodeNoLeader {
-			return out, err // the authority's own refusal
-		}
-	}
-	return out, fsm.NewError(fsm.CodeConflict, "",
-		"no gateway with the authority's key answers: start it, or replace the authority as docs/getting-started/invites.md describes")
-}
-
-// answerCall answers callInvite.
-func (v *invites) answerCall(_ context.Context, request []byte) ([]byte, error) {
-	if v.authority == nil {
-		return nil, fsm.NewError(fsm.CodeNotFound, "", "this gateway does not have the authority's key")
-	}
-	if err := v.peer.CheckActive(); err != nil { // two processes that rewrite the file could revive a used invite
-		return nil, err
-	}
-	ttl, err := time.ParseDuration(string(request))
-	if err != nil {
-		return nil, fmt.Errorf("parse request: %w", err)
-	}
-	token, expires, err := v.authority.CreateInvite(ttl)
-	var refused *fsm.Error
-	if errors.As(err, &refused) {
-		return nil, refused
-	} else if err != nil {
-		return nil, fsm.NewError(fsm.CodeConflict, "", "gateway %s cannot store the invite: %v", v.name, err)
-	}
-	return json.Marshal(client.Invite{Token: token, ExpiresAt: expires, Gateway: v.name, PeerAddress: v.peer.Addr()})
 }
 
 // keepRenewed renews this gateway's certificate until ctx ends.

@@ -136,7 +136,7 @@ func New(c Config, o Options) (*Node, error) {
 		return nil, err
 	}
 	n.invites = newInvites(&c, n.tables, part("invites"))
-	calls[callInvite] = n.invites.answerCall
+	maps.Copy(calls, n.invites.calls())
 	n.peer, err = peer.NewResumable(peer.Options{
 		Config: c.Peer, DataDir: c.DataDir, Name: c.Name, Zone: c.Zone, Release: o.Release, APIAddress: c.advertisedAPI(),
 		Tables: n.tables, Seed: fsm.Settings{Identity: c.Bootstrap.Identity, Unknown: *c.Bootstrap.policy()},
@@ -271,6 +271,7 @@ func (n *Node) Open(ctx context.Context) error {
 func (n *Node) startFileWriters(duties context.Context) {
 	n.wg.Go(func() { n.applyBrokers(duties) })
 	n.wg.Go(func() { n.invites.keepRenewed(duties) })
+	n.wg.Go(func() { n.invites.keepHistory(duties) })
 }
 
 // openListeners begins to serve devices and applications, and starts the background tasks. It returns their context.

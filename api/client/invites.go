@@ -16,6 +16,7 @@ type InviteRequest struct {
 
 // Invite lets one gateway join the cluster.
 type Invite struct {
+	ID          string    `json:"id,omitempty" doc:"Names the invite in lists and in the history; it is no secret"`
 	Token       string    `json:"token" doc:"The secret for turnout serve --invite-file; it is shown only once"`
 	ExpiresAt   time.Time `json:"expires_at"`
 	Gateway     string    `json:"gateway" doc:"Name of the gateway that holds the authority"`
@@ -26,5 +27,34 @@ type Invite struct {
 func (c *Client) CreateInvite(ctx context.Context, in InviteRequest) (Invite, error) {
 	var out Invite
 	err := c.do(ctx, request{method: http.MethodPost, path: "/v1/gateways:invite", body: in}, 0, &out)
+	return out, err
+}
+
+// InviteStatus describes an invite without its secret.
+type InviteStatus struct {
+	ID        string    `json:"id"`
+	State     string    `json:"state" doc:"open, used, expired or revoked"`
+	CreatedBy string    `json:"created_by,omitempty" doc:"Name of the API token"`
+	UsedBy    string    `json:"used_by,omitempty" doc:"Name of the gateway that used it"`
+	Created   time.Time `json:"created_at,omitzero" required:"false"`
+	Expires   time.Time `json:"expires_at"`
+}
+
+// InviteList has each invite until a day after it expired.
+type InviteList struct {
+	Items []InviteStatus `json:"items"`
+}
+
+// Invites lists the invites, the newest first.
+func (c *Client) Invites(ctx context.Context) ([]InviteStatus, error) {
+	var out InviteList
+	err := c.do(ctx, request{method: http.MethodGet, path: "/v1/invites"}, 0, &out)
+	return out.Items, err
+}
+
+// RevokeInvite cancels an invite that no gateway has used.
+func (c *Client) RevokeInvite(ctx context.Context, id string) (InviteStatus, error) {
+	var out InviteStatus
+	err := c.do(ctx, request{method: http.MethodDelete, path: "/v1/invites", segments: []string{id}}, 0, &out)
 	return out, err
 }

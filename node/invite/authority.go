@@ -41,6 +41,9 @@ type Member struct {
 
 // Authority creates invites and signs certificates. Its methods may be called from any goroutine.
 type Authority struct {
+	// CheckIssuer returns an error if this gateway must not issue anything. Set it before the first request.
+	CheckIssuer func() error
+
 	dir     Dir
 	ca      *credentials.Authority
 	server  tls.Certificate // for ServerName; its key is never stored
@@ -71,7 +74,9 @@ func (d Dir) OpenAuthority(cluster func() Cluster, now func() time.Time, log *sl
 		return nil, err
 	}
 	server := tls.Certificate{Certificate: [][]byte{der, root.Raw}, PrivateKey: key}
-	return &Authority{dir: d, ca: ca, server: server, cluster: cluster, now: now, log: log}, nil
+	return &Authority{
+		CheckIssuer: func() error { return nil }, dir: d, ca: ca, server: server, cluster: cluster, now: now, log: log,
+	}, nil
 }
 
 // TLSConfig returns the configuration for connections to ServerName.
@@ -122,6 +127,9 @@ func (a *Authority) renewCertificate(der []byte, csr *x509.CertificateRequest, l
 	isOwner := func(m Member) bool { return m.ID == id && strings.EqualFold(m.Name, label) }
 	if !slices.ContainsFunc(a.cluster().Members, isOwner) {
 		return reply{}, errors.New("the gateway is not a member of the cluster; it needs a new invite")
+	}
+	if err := a.CheckIssuer(); err != nil {
+		return reply{}, err
 	}
 	if der, err = signGateway(a.ca, id, label, csr.PublicKey, a.now()); err != nil {
 		return reply{}, err

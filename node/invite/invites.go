@@ -19,8 +19,9 @@ import (
 )
 
 const (
-	maxTTL     = 24 * time.Hour
-	maxInvites = 1000
+	maxTTL         = 24 * time.Hour
+	maxInvites     = 1000
+	maxRecordBytes = 8 << 10
 	// keepExpired is how long an expired invite is kept, so that its refusal can name the cause.
 	keepExpired = 24 * time.Hour
 	// reserveName is how long a name stays reserved for a gateway that has its certificate but has not joined yet.
@@ -31,7 +32,11 @@ const (
 
 // record is an invite as the authority stores it, under the hash of its secret.
 type record struct {
-	Expires time.Time `json:"expires"`
+	Expires   time.Time `json:"expires"`
+	Created   time.Time `json:"created,omitzero"`
+	CreatedBy string    `json:"created_by,omitempty"`
+	Revoked   bool      `json:"revoked,omitempty"`
+	Notes     []note    `json:"notes,omitempty"`
 	// The rest is set when the invite is used.
 	Used    time.Time     `json:"used,omitzero"`
 	KeyHash string        `json:"key_sha256,omitempty"`
@@ -43,32 +48,45 @@ func hashHex(b []byte) string { return fmt.Sprintf("%x", sha256.Sum256(b)) }
 
 // CreateInvite returns a token that one gateway can redeem within ttl. Refusals are of type *fsm.Error.
 func (a *Authority) CreateInvite(ttl time.Duration) (token string, expires time.Time, err error) {
+	token, s, err := a.CreateInviteBy(ttl, fsm.Author{Millis: a.now().UnixMilli()})
+	return token, s.Expires, err
+}
+
+// CreateInviteBy is CreateInvite with an author for the list and the history of changes.
+func (a *Authority) CreateInviteBy(ttl time.Duration, by fsm.Author) (token string, s Summary, err error) {
+	if err := a.CheckIssuer(); err != nil {
+		return "", s, err
+	}
 	cluster, now := a.cluster(), a.now()
 	switch {
 	case ttl < time.Second || ttl > maxTTL:
-		return "", expires, fsm.NewError(fsm.CodeInvalid, "ttl_seconds", "an invite must be valid for 1s to 24h")
+		return "", s, fsm.NewError(fsm.CodeInvalid, "ttl_seconds", "an invite must be valid for 1s to 24h")
 	case cluster.ID == "":
-		return "", expires, fsm.NewError(fsm.CodeNoLeader, "", "the cluster is not founded yet")
+		return "", s, fsm.NewError(fsm.CodeNoLeader, "", "the cluster is not founded yet")
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	records, err := a.readRecords()
 	if err != nil {
-		return "", expires, err
+		return "", s, err
 	}
-	maps.DeleteFunc(records, func(_ string, r record) bool { return now.Sub(r.Expires) > keepExpired })
+	full := len(records) >= maxInvites // otherwise an old invite stays until the history has it
+	maps.DeleteFunc(records, func(_ string, r record) bool {
+		return now.Sub(r.Expires) > keepExpired && (full || len(r.Notes) == 0)
+	})
 	if len(records) >= maxInvites {
-		return "", expires, fsm.NewError(fsm.CodeConflict, "",
+		return "", s, fsm.NewError(fsm.CodeConflict, "",
 			"the limit of %d invites is reached; each counts until a day after it expires", maxInvites)
 	}
 	t := Token{pin: sha256.Sum256(a.ca.Certificate().Raw), address: cluster.PeerAddress}
 	rand.Read(t.secret[:])
-	expires = now.Add(ttl).UTC()
-	records[hashHex(t.secret[:])] = record{Expires: expires}
+	hash, r := hashHex(t.secret[:]), record{Expires: now.Add(ttl).UTC(), Created: now.UTC(), CreatedBy: by.Token}
+	r.Notes = []note{{by, fsm.NoteInvite{ID: idOf(hash), Action: "create", Expires: r.Expires.Format(time.RFC3339)}}}
+	records[hash] = r
 	if err := a.writeRecords(records); err != nil {
-		return "", expires, err
+		return "", s, err
 	}
-	return t.encode(), expires, nil
+	return t.encode(), r.summarize(hash, now), nil
 }
 
 // redeemInvite binds the invite to the applicant's key on disk before it signs. A refusal leaves the invite unused.
@@ -84,16 +102,24 @@ func (a *Authority) redeemInvite(req request, csr *x509.CertificateRequest, log 
 	switch {
 	case !known:
 		return reply{}, errors.New("the invite is unknown, or expired more than a day ago; " + adviceNewInvite)
+	case r.Revoked:
+		return reply{}, errors.New("the invite was revoked; " + adviceNewInvite)
 	case r.KeyHash != "" && r.KeyHash != keyHash:
 		return reply{}, fmt.Errorf(refusalUsed+" %s at %s; %s",
 			r.Name, r.Used.Format(time.RFC3339), adviceNewInvite)
 	case !now.Before(r.Expires):
 		return reply{}, fmt.Errorf("the invite expired at %s; %s", r.Expires.Format(time.RFC3339), adviceNewInvite)
-	case r.KeyHash == "":
+	}
+	if err := a.CheckIssuer(); err != nil {
+		return reply{}, err
+	}
+	if r.KeyHash == "" {
 		if r.Name, err = admitApplicant(req.Applicant, cluster, records, now); err != nil {
 			return reply{}, err
 		}
 		r.Used, r.KeyHash, r.ID = now.UTC(), keyHash, req.Applicant.ID
+		used := fsm.NoteInvite{ID: idOf(hashHex(req.Secret)), Action: "use", Gateway: r.Name}
+		r.Notes = append(r.Notes, note{fsm.Author{Millis: now.UnixMilli()}, used})
 		records[hashHex(req.Secret)] = r
 		if err := a.writeRecords(records); err != nil {
 			return reply{}, err
@@ -150,7 +176,7 @@ func admitApplicant(who Applicant, cluster Cluster, records map[string]record, n
 
 func (a *Authority) readRecords() (map[string]record, error) {
 	records := map[string]record{}
-	text, err := durable.ReadFile(a.dir.path(fileInvites), maxFileBytes)
+	text, err := durable.ReadFile(a.dir.path(fileInvites), maxInvites*maxRecordBytes)
 	if err == nil {
 		err = json.Unmarshal(text, &records)
 	}
