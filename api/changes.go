@@ -104,7 +104,9 @@ func AuthorOf(ctx context.Context) fsm.Author {
 	if info == nil {
 		return fsm.Author{}
 	}
-	return fsm.Author{Token: authorText(info.token), Address: authorText(info.from), Millis: info.start.UnixMilli(), Request: info.id}
+	return fsm.Author{
+		Token: authorText(info.token), Address: authorText(info.from), Millis: info.start.UnixMilli(), Request: info.id,
+	}
 }
 
 // authorText makes a text one that a command may have. Names of tokens may have any character.

@@ -24,7 +24,8 @@ func (c *NoteInvite) Validate() error {
 	if !slices.Contains([]string{"create", "use", "revoke"}, c.Action) {
 		return invalid("action", "must be create, use or revoke")
 	}
-	if !validText(c.ID, 64) || c.Expires != "" && !validText(c.Expires, 64) || c.Gateway != "" && !validText(c.Gateway, 64) {
+	optional := func(text string) bool { return text == "" || validText(text, 64) }
+	if !validText(c.ID, 64) || !optional(c.Expires) || !optional(c.Gateway) {
 		return invalid("invite", "each text must be at most 64 bytes, and the id must not be empty")
 	}
 	return nil

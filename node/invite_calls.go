@@ -102,7 +102,7 @@ func (v *invites) askAuthority(ctx context.Context, req inviteRequest) (out invi
 	var failure error = fsm.NewError(fsm.CodeConflict, "", "no gateway with the authority's key answers: "+
 		"start it, or replace the authority as docs/getting-started/invites.md describes")
 	for _, m := range v.describeCluster().Members {
-		if !m.Alive {
+		if !m.Alive || v.isRemoved(m.ID) {
 			continue
 		}
 		reply, err := v.askGateway(ctx, m.ID, req)
@@ -166,7 +166,9 @@ func (v *invites) changeInvites(req inviteRequest) (reply inviteReply, err error
 	switch req.Action {
 	case "create":
 		token, s, err := v.authority.CreateInviteBy(req.TTL, req.By)
-		reply.Created = client.Invite{ID: s.ID, Token: token, ExpiresAt: s.Expires, Gateway: v.name, PeerAddress: v.peer.Addr()}
+		reply.Created = client.Invite{
+			ID: s.ID, Token: token, ExpiresAt: s.Expires, Gateway: v.name, PeerAddress: v.peer.Addr(),
+		}
 		return reply, err
 	case "list":
 		list, err := v.authority.ListInvites()

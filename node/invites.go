@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -35,7 +36,7 @@ func newInvites(c *Config, tables *fsm.Tables, log *slog.Logger) *invites {
 		var err error
 		v.authority, err = dir.OpenAuthority(v.describeCluster, time.Now, log)
 		if err == nil {
-			v.authority.CheckIssuer = v.checkNotRemoved
+			v.authority.CheckIssuer, v.authority.IsRemoved = v.checkNotRemoved, v.isRemoved
 			log.Info("this gateway holds the cluster's authority", "dir", dir)
 		} else if !errors.Is(err, fs.ErrNotExist) { // devices do not depend on it
 			log.Error("the authority is unusable, so invites and renewals fail", "error", err)
@@ -64,6 +65,12 @@ func (v *invites) describeCluster() invite.Cluster {
 		}
 	}
 	return c
+}
+
+// isRemoved looks into the Raft configuration. A removal changes it first, and may be interrupted before the roster.
+func (v *invites) isRemoved(id fsm.GatewayID) bool {
+	servers := v.peer.Status().Servers // empty until Raft runs
+	return len(servers) > 0 && !slices.ContainsFunc(servers, func(s peer.Server) bool { return s.ID == id })
 }
 
 // keepRenewed renews this gateway's certificate until ctx ends.

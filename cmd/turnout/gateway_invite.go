@@ -38,7 +38,8 @@ The first gateway must run with --auto-tls. Keep the invite secret: every gatewa
 		fmt.Fprintf(a.stderr, "turnout: gateway invite: valid until %s for one gateway that can reach %s at %s\n",
 			invite.ExpiresAt.Format(time.RFC3339), cell(invite.Gateway), cell(invite.PeerAddress))
 		if invite.ID != "" {
-			fmt.Fprintf(a.stderr, "turnout: gateway invite: cancel it with turnout gateway invite revoke %s\n", cell(invite.ID))
+			fmt.Fprintf(a.stderr, "turnout: gateway invite: cancel it with turnout gateway invite revoke %s\n",
+				cell(invite.ID))
 		}
 		if onLoopback(invite.PeerAddress) {
 			fmt.Fprintln(a.stderr, "turnout: gateway invite: warning: other hosts cannot reach that address; "+

@@ -31,7 +31,8 @@ func TestInvitesAreListedAndRevoked(t *testing.T) {
 
 	// The removed gateway has the authority, so no member can refuse its invites.
 	open := writeFile(t, "open", first.run("gateway", "invite"))
-	third := startQuick(t, t.TempDir(), "--invite-file", writeFile(t, "third", first.run("gateway", "invite")), "--name", "gw-3")
+	used = writeFile(t, "third", first.run("gateway", "invite"))
+	third := startQuick(t, t.TempDir(), "--invite-file", used, "--name", "gw-3")
 	defer third.stop()
 	eventually(t, nil, "", "gateway", "remove", "gw-1", "--force", "--url", second.url)
 	await.Nil(t, "the removed gateway creates no invite", func() error {

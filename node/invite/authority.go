@@ -43,6 +43,8 @@ type Member struct {
 type Authority struct {
 	// CheckIssuer returns an error if this gateway must not issue anything. Set it before the first request.
 	CheckIssuer func() error
+	// IsRemoved reports whether a gateway was removed although Members still has it. Set it before the first request.
+	IsRemoved func(fsm.GatewayID) bool
 
 	dir     Dir
 	ca      *credentials.Authority
@@ -75,7 +77,8 @@ func (d Dir) OpenAuthority(cluster func() Cluster, now func() time.Time, log *sl
 	}
 	server := tls.Certificate{Certificate: [][]byte{der, root.Raw}, PrivateKey: key}
 	return &Authority{
-		CheckIssuer: func() error { return nil }, dir: d, ca: ca, server: server, cluster: cluster, now: now, log: log,
+		CheckIssuer: func() error { return nil }, IsRemoved: func(fsm.GatewayID) bool { return false },
+		dir: d, ca: ca, server: server, cluster: cluster, now: now, log: log,
 	}, nil
 }
 
@@ -125,7 +128,7 @@ func (a *Authority) renewCertificate(der []byte, csr *x509.CertificateRequest, l
 	}
 	id, label := fsm.GatewayID(old.Subject.SerialNumber), old.Subject.CommonName
 	isOwner := func(m Member) bool { return m.ID == id && strings.EqualFold(m.Name, label) }
-	if !slices.ContainsFunc(a.cluster().Members, isOwner) {
+	if !slices.ContainsFunc(a.cluster().Members, isOwner) || a.IsRemoved(id) {
 		return reply{}, errors.New("the gateway is not a member of the cluster; it needs a new invite")
 	}
 	if err := a.CheckIssuer(); err != nil {

@@ -224,6 +224,10 @@ func TestRenew(t *testing.T) {
 	s.ahead.Add(int64(renewAfter))
 	_, err := dir.Renew(t.Context(), addresses[:1], s.now())
 	wantError(t, err, "no gateway with the authority")
+	s.IsRemoved = func(id fsm.GatewayID) bool { return id == who.ID } // an interrupted removal left its row
+	_, err = s.answerRequest(request{CSR: csr, Certificate: certificate}, s.log)
+	wantError(t, err, "not a member")
+	s.IsRemoved = func(fsm.GatewayID) bool { return false }
 	s.members.Store(&[]Member{{newApplicant("").ID, who.Name, true}}) // removed, and its name used again
 	_, err = dir.Renew(t.Context(), addresses, s.now())
 	wantError(t, err, "not a member")

@@ -31,7 +31,9 @@ type note struct {
 }
 
 func (r record) summarize(hash string, now time.Time) Summary {
-	s := Summary{ID: idOf(hash), State: "open", CreatedBy: r.CreatedBy, UsedBy: r.Name, Created: r.Created, Expires: r.Expires}
+	s := Summary{
+		ID: idOf(hash), State: "open", CreatedBy: r.CreatedBy, UsedBy: r.Name, Created: r.Created, Expires: r.Expires,
+	}
 	switch {
 	case r.Revoked:
 		s.State = "revoked"
@@ -52,7 +54,9 @@ func (a *Authority) ListInvites() ([]Summary, error) {
 			list = append(list, r.summarize(hash, now))
 		}
 	}
-	slices.SortFunc(list, func(x, y Summary) int { return cmp.Or(y.Created.Compare(x.Created), strings.Compare(x.ID, y.ID)) })
+	slices.SortFunc(list, func(x, y Summary) int {
+		return cmp.Or(y.Created.Compare(x.Created), strings.Compare(x.ID, y.ID))
+	})
 	return list, err
 }
 

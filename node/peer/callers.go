@@ -37,6 +37,9 @@ func (c *callers) checkMember(ctx context.Context, id fsm.GatewayID) error {
 	ctx, cancel := context.WithTimeout(ctx, c.timing.Handshake/2)
 	defer cancel()
 	_, err := c.barrier(ctx)
+	if err == nil && !c.isListed(id) {
+		err = c.awaitLeaderLog(ctx)
+	}
 	if c.isListed(id) {
 		return nil
 	}
@@ -46,6 +49,27 @@ func (c *callers) checkMember(ctx context.Context, id fsm.GatewayID) error {
 	removed = append([]fsm.GatewayID{id}, removed[:min(len(removed), maxRememberedRemovals-1)]...)
 	c.lastRemoved.Store(&removed)
 	return fsm.ErrRemoved
+}
+
+// awaitLeaderLog waits until this gateway's log has what the leader has applied. A barrier covers only the commands
+// for the tables, and the entry that adds a gateway may follow the last of them.
+func (c *callers) awaitLeaderLog(ctx context.Context) error {
+	node := c.raft.Load()
+	if node == nil {
+		return errNotProposed
+	}
+	leader, ok := node.leader()
+	if !ok {
+		return errNotProposed
+	} else if leader.ID == c.id {
+		return nil
+	}
+	status, err := c.statusOf(ctx, leader)
+	for err == nil && node.LastIndex() < status.Applied {
+		pause(ctx, c.timing.Heartbeat/10)
+		err = ctx.Err()
+	}
+	return err
 }
 
 // isListed looks into the Raft configuration, which a removal changes first. Until Raft runs, it uses the roster.

@@ -56,7 +56,8 @@ func TestRemovedIsRefused(t *testing.T) {
 			}
 			return err
 		})
-		for _, path := range []string{pathPropose, pathBarrier, pathRemove, pathRemoved, pathWait, pathChecksum, pathJoin} {
+		paths := []string{pathPropose, pathBarrier, pathRemove, pathRemoved, pathWait, pathChecksum, pathJoin}
+		for _, path := range paths {
 			call := out.link.Call
 			if path == pathJoin { // for another gateway
 				call = out.link.Forward

@@ -34,7 +34,9 @@ func (p *proposer) forward(ctx context.Context, leader link.Target, entry []byte
 	switch {
 	case err == nil:
 	case errors.Is(err, fsm.ErrRemoved):
-		return fsm.Result{}, &fsm.Error{Code: fsm.CodeNotFound, Item: -1, Message: fsm.ErrRemoved.Error(), Cause: fsm.ErrRemoved}
+		return fsm.Result{}, &fsm.Error{
+			Code: fsm.CodeNotFound, Item: -1, Message: fsm.ErrRemoved.Error(), Cause: fsm.ErrRemoved,
+		}
 	case errors.As(err, &notSent):
 		return fsm.Result{}, errNotProposed
 	case errors.As(err, &answered) && answered.Code == fsm.CodeNoLeader:

@@ -286,8 +286,9 @@ func (p *Peer) newLink(listener net.Listener) *link.Link {
 			TLS: p.files.certificates.Client, Identify: p.checkCertificate, TLSFailed: p.clocks.noteTLS, Via: p.via,
 		},
 		ServerTLS: p.files.certificates.Server, Trusts: p.files.certificates.Trusts, Calls: p.opts.Calls, Logger: p.logger,
-		Streams: p.opts.Streams, Guests: p.opts.Guests, CheckMember: p.callers.checkMember, Mistaken: p.membership.noteExpected,
-		Refused: func(r link.Refusal) { p.metrics.refused.WithLabelValues(r.String()).Inc() },
+		Streams: p.opts.Streams, Guests: p.opts.Guests, CheckMember: p.callers.checkMember,
+		Mistaken: p.membership.noteExpected,
+		Refused:  func(r link.Refusal) { p.metrics.refused.WithLabelValues(r.String()).Inc() },
 	})
 }
 
