@@ -27,6 +27,7 @@ func TestDocsUseRealCommands(t *testing.T) {
 		}
 		for _, m := range example.FindAllStringSubmatch(string(text), -1) {
 			verbs, _, _ := strings.Cut(m[1], " -")
+			verbs, _, _ = strings.Cut(verbs, " >") // a redirection is no subcommand
 			command, rest, err := root.Find(strings.Fields(verbs))
 			if err != nil || command.HasSubCommands() && len(rest) > 0 {
 				t.Errorf("%s: turnout %s: no such command", page, m[1])
