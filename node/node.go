@@ -48,6 +48,7 @@ type Options struct {
 	Brokers    []string              // "host:port" of the nodes of the cluster "default"; may be empty
 	Alone      bool                  // the process has no other gateway, so this one may change GOMAXPROCS
 	Process    *upgrade.Process      // replaces Listen; nil: the gateway cannot be upgraded
+	QuorumWait time.Duration         // how long Close may wait while the quorum depends on this gateway
 }
 
 // Node is one gateway.
@@ -91,7 +92,9 @@ type Node struct {
 	once   sync.Once
 	closed error
 
-	serving  atomic.Bool   // the listeners for devices are open
+	serving     atomic.Bool   // the listeners for devices are open
+	quorumLimit time.Duration // Options.QuorumWait
+
 	draining atomic.Bool   // devices had better go elsewhere: Drain was called, or Close has begun
 	stopping atomic.Bool   // Close has let go of the devices
 	replaced atomic.Bool   // a successor has taken over for good
@@ -137,6 +140,8 @@ func New(c Config, o Options) (*Node, error) {
 	}
 	n.invites = newInvites(&c, n.tables, part("invites"))
 	maps.Copy(calls, n.invites.calls())
+	calls[callStaying] = n.answerStaying
+	n.quorumLimit = o.QuorumWait
 	n.peer, err = peer.NewResumable(peer.Options{
 		Config: c.Peer, DataDir: c.DataDir, Name: c.Name, Zone: c.Zone, Release: o.Release, APIAddress: c.advertisedAPI(),
 		Tables: n.tables, Seed: fsm.Settings{Identity: c.Bootstrap.Identity, Unknown: *c.Bootstrap.policy()},

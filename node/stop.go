@@ -31,10 +31,14 @@ const (
 // whole; sessions that are left shortly before the end are cut off. Close may be called again.
 //
 // Close rolls a running upgrade back. If the successor may have sessions, Close completes it and stops the successor too.
+// The wait of Options.QuorumWait comes first and does not count towards shutdown.timeout.
 func (n *Node) Close(ctx context.Context) error {
+	n.draining.Store(true)
+	if n.serving.Load() && !n.stopping.Load() && n.peer.CheckActive() == nil {
+		quorumWait{limit: n.quorumLimit, peer: n.peer, log: n.log}.awaitVoters(ctx)
+	}
 	ctx, cancel := context.WithTimeout(ctx, n.config.Shutdown.Timeout) // including the end of an upgrade
 	defer cancel()
-	n.draining.Store(true)
 	n.upgrader.Close()
 	if next := n.Successor(); next != nil {
 		_ = next.Stop() // fails if it has ended

@@ -169,9 +169,13 @@ func (a *app) runGateway(
 	if err != nil {
 		return nil, a.refuseTakeOver(err)
 	}
+	quorumWait, err := a.readQuorumWait()
+	if err != nil {
+		return nil, a.refuseTakeOver(err)
+	}
 	n, err := node.New(cfg, node.Options{
 		Logger: log, Registerer: registry, Gatherer: registry, Release: a.release, Brokers: brokers, Alone: a.alone,
-		Process: a.process,
+		Process: a.process, QuorumWait: quorumWait,
 	})
 	if err != nil {
 		return nil, a.refuseTakeOver(cfg.LocateError(err))
@@ -188,7 +192,7 @@ func (a *app) runGateway(
 	go func() { opened <- n.Open(openCtx) }()
 	serving := false
 	var checkReady <-chan time.Time
-	stop := closing{limit: cfg.Shutdown.Timeout + killSlack}
+	stop := closing{limit: quorumWait + cfg.Shutdown.Timeout + killSlack}
 	for {
 		select {
 		case err := <-opened:

@@ -63,11 +63,13 @@ type server struct {
 	log     []string
 }
 
-func startServe(t *testing.T, args ...string) *server {
+func startServe(t *testing.T, args ...string) *server { return startServeWith(t, nil, args...) }
+
+func startServeWith(t *testing.T, environ []string, args ...string) *server {
 	s := &server{signals: make(chan os.Signal, 4), stdout: &lines{out: make(chan string, 100)}, stderr: &lines{out: make(chan string, 100_000)}, done: make(chan int, 1)}
 	a := &app{
 		stdin: strings.NewReader(""), stdout: s.stdout, stderr: s.stderr, release: "v1.2.3",
-		signals: func() (<-chan os.Signal, func()) { return s.signals, func() {} },
+		signals: func() (<-chan os.Signal, func()) { return s.signals, func() {} }, environ: environ,
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() { s.done <- a.main(ctx, append([]string{"serve"}, args...)) }()

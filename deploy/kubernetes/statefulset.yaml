@@ -34,8 +34,8 @@ spec:
       # The variables of service links (TURNOUT_PORT and so on) begin as the keys of the configuration do, and are none: no gateway would start.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      # 5 s over shutdown.timeout of the configuration.
-      terminationGracePeriodSeconds: 168
+      # 5 s over the wait for the quorum and shutdown.timeout of the configuration.
+      terminationGracePeriodSeconds: 768
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -85,6 +85,8 @@ spec:
             - {name: TURNOUT_PEER__GOSSIP_ADVERTISE, value: "'[$(POD_IP)]:7401'"}
             - {name: TURNOUT_PEER__TLS__CERT_FILE, value: /etc/turnout/peer/$(POD_NAME).crt}
             - {name: TURNOUT_PEER__TLS__KEY_FILE, value: /etc/turnout/peer/$(POD_NAME).key}
+            # An update may delete this pod while another voter is down. The gateway then waits for that voter.
+            - {name: GATEWAY_QUORUM_WAIT, value: 600s}
             # For `kubectl exec turnout-0 -- turnout health`.
             - {name: TURNOUT_URL, value: https://localhost:8080}
             - {name: TURNOUT_CA_FILE, value: /etc/turnout/server/ca.crt}

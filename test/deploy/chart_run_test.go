@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"go.yaml.in/yaml/v4"
 )
@@ -121,7 +120,7 @@ func TestChartTakesLargeNumbers(t *testing.T) {
 	} {
 		o := renderRelease(t, "turnout", values)
 		cfg := load(t, only(t, o.configs).Data["turnout.yaml"], podEnvironment(t, container(t, o), "turnout-0")...)
-		checkStop(t, cfg, time.Duration(*only(t, o.sets).Spec.Template.Spec.TerminationGracePeriodSeconds)*time.Second)
+		checkStop(t, cfg, graceAfterWait(t, o))
 	}
 }
 

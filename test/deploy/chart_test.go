@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 )
 
 // render is `make kubernetes` into a directory of its own, which it returns, with options for helm.
@@ -80,9 +79,9 @@ config: {tls_handshakes: 100, log: {level: warn}}
 		t.Fatalf("make kubernetes: %v\n%s", err, out)
 	}
 	o := loadObjectsOf(t, dir)
-	set, c := only(t, o.sets), container(t, o)
+	c := container(t, o)
 	cfg := load(t, only(t, o.configs).Data["turnout.yaml"], podEnvironment(t, c, "turnout-4")...)
-	checkStop(t, cfg, time.Duration(*set.Spec.Template.Spec.TerminationGracePeriodSeconds)*time.Second)
+	checkStop(t, cfg, graceAfterWait(t, o))
 	checkListens(t, cfg, c)
 	checkProbes(t, c)
 	if cfg.Log.Level != "warn" || cfg.Log.Format != "json" || cfg.TLSHandshakes != 100 || cfg.Listeners[2].WebSocketPath != "/mqtt" || len(cfg.Listeners[0].Trusted) != 1 {

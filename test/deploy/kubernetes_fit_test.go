@@ -213,7 +213,7 @@ func TestKubernetesConfiguration(t *testing.T) {
 	for i := range *set.Spec.Replicas {
 		pod := fmt.Sprintf("%s-%d", set.Name, i)
 		cfg := load(t, text, podEnvironment(t, c, pod)...)
-		checkStop(t, cfg, time.Duration(*set.Spec.Template.Spec.TerminationGracePeriodSeconds)*time.Second)
+		checkStop(t, cfg, graceAfterWait(t, o))
 		if cfg.Name != pod || cfg.Peer.Advertise != pod+"."+set.Spec.ServiceName+".iot.svc:7400" {
 			t.Errorf("%s is %s at %s", pod, cfg.Name, cfg.Peer.Advertise)
 		}
@@ -316,4 +316,16 @@ func inSecret(t *testing.T, o objects, name string) bool {
 		}
 	}
 	return false
+}
+
+// graceAfterWait returns the part of a pod's grace period that remains after the longest wait for the quorum.
+func graceAfterWait(t *testing.T, o objects) time.Duration {
+	t.Helper()
+	grace := time.Duration(*only(t, o.sets).Spec.Template.Spec.TerminationGracePeriodSeconds) * time.Second
+	for _, e := range container(t, o).Env {
+		if wait, err := time.ParseDuration(e.Value); err == nil && e.Name == "GATEWAY_QUORUM_WAIT" {
+			grace -= wait
+		}
+	}
+	return grace
 }

@@ -3,7 +3,7 @@
 # 1, or 3 and more. The first three vote; the others serve devices all the same.
 replicas: 3
 
-# true lets `helm upgrade` go on while a gateway is not ready. Kubernetes may then stop a second one, which loses the quorum.
+# true lets `helm upgrade` go on while a gateway is not ready. Kubernetes may then stop a second one.
 updateWhileDegraded: false
 
 # The zone of each pod, by its number: [eu-1a, eu-1b, eu-1c]. Empty: the zone of its node, from Kubernetes 1.35 on.
@@ -73,6 +73,8 @@ shutdown:
   # externalTrafficPolicy: Local.
   delaySeconds: 30
   closeRate: 500 # sessions that are closed in a second
+  # How long a gateway that is told to stop keeps running while another voter is down and the quorum depends on it.
+  quorumWaitSeconds: 600
 
 podDisruptionBudget:
   enabled: true

@@ -6,6 +6,8 @@
 {{- if and (gt $ready 0) (lt $ready $wanted) (not .Values.updateWhileDegraded) }}
 {{- fail (printf "only %d of %d gateways are ready, and an update could stop another one and lose the quorum. Repair them first, or set updateWhileDegraded=true if this update is the repair" $ready $wanted) }}
 {{- end }}
+{{- /* The default is repeated here for `helm upgrade --reuse-values` from a chart without this value. */}}
+{{- $quorumWait := int (dig "quorumWaitSeconds" 600 .Values.shutdown) }}
 {{- $backupMount := include "turnout.backupMount" . }}
 {{- $backupClaim := and $backupMount (.Values.backup).existingClaim }}
 # The gateways. The first three found the cluster and vote; every further replica serves devices all the same, and takes a vote when one is free.
@@ -43,8 +45,8 @@ spec:
       # The variables of service links (TURNOUT_PORT and so on) begin as the keys of the configuration do, and are none: no gateway would start.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      # 5 s over shutdown.timeout of the configuration.
-      terminationGracePeriodSeconds: {{ add 5 (include "turnout.timeout" .) }}
+      # 5 s over the wait for the quorum and shutdown.timeout of the configuration.
+      terminationGracePeriodSeconds: {{ add 5 $quorumWait (include "turnout.timeout" .) }}
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -114,6 +116,8 @@ spec:
             - {name: TURNOUT_PEER__GOSSIP_ADVERTISE, value: "'[$(POD_IP)]:7401'"}
             - {name: TURNOUT_PEER__TLS__CERT_FILE, value: /etc/turnout/peer/$(POD_NAME).crt}
             - {name: TURNOUT_PEER__TLS__KEY_FILE, value: /etc/turnout/peer/$(POD_NAME).key}
+            # An update may delete this pod while another voter is down. The gateway then waits for that voter.
+            - {name: GATEWAY_QUORUM_WAIT, value: {{ $quorumWait }}s}
             # For `kubectl exec {{ $name }}-0 -- turnout health`.
             - {name: TURNOUT_URL, value: https://localhost:8080}
             - {name: TURNOUT_CA_FILE, value: /etc/turnout/server/ca.crt}
