@@ -331,7 +331,7 @@ func (l *List) parseRecord(cells []string, line int) Row {
 	if l.foreign && l.Form.Format == CSV && keyAt < len(cells) && len(cells) == 1 && countValues(l.header.original) > 1 {
 		row.warn(row.Device.Key, "the row has only one of the columns, and is read as a device")
 	}
-	if len(cells) == 1 && !l.separated && !row.keptKey {
+	if len(cells) == 1 && !l.separated && !row.keptKey && !strings.Contains(cells[0], doubtMark) {
 		l.checkSeparator(&row, cells[0])
 	}
 	l.checkHexKey(&row)

@@ -2,6 +2,7 @@ package devicelist
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/xuri/excelize/v2"
@@ -58,4 +59,17 @@ func TestFormulasThatWereNeverCalculated(t *testing.T) {
 		}
 	}
 	wantImport(t, "key\na\n=A2&B2\n", Options{}, "a", "never calculated")
+}
+
+func TestArrayFormulaThatWasNeverCalculated(t *testing.T) {
+	text := saveWorkbook(t, func(f *excelize.File) error {
+		array := excelize.FormulaOpts{Type: new(excelize.STCellFormulaTypeArray), Ref: new("A4:A5")}
+		return errors.Join(f.RemoveCol(firstSheet, "A"), f.SetCellValue(firstSheet, "A4", 0),
+			f.SetCellValue(firstSheet, "A5", 0), f.SetCellFormula(firstSheet, "A4", "SEQUENCE(2)", array),
+			f.SetCalcProps(&excelize.CalcPropsOptions{FullCalcOnLoad: new(true)}))
+	})
+	sent, said := importList(t, text, Options{})
+	if sent != "b" || strings.Count(said, "never calculated") != 2 || strings.Contains(said, "semicolons") {
+		t.Errorf("sent %q, said %q", sent, said)
+	}
 }
