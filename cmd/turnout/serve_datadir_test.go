@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/turnout-mqtt/turnout/node"
 )
 
 func TestAddedConfigDoesNotForgetData(t *testing.T) {
@@ -25,11 +27,11 @@ func TestRemovedConfigDoesNotForgetData(t *testing.T) {
 	t.Parallel()
 	system, quick := t.TempDir(), t.TempDir()
 	service := startQuick(t, system)
-	if err := refuseForgottenData(quick, system, quick); err != nil {
+	if err := node.RefuseForgottenData(quick, system, quick); err != nil {
 		t.Errorf("beside a running gateway: %v", err)
 	}
 	service.stop()
-	if err := refuseForgottenData(quick, system, quick); err == nil || !strings.HasPrefix(err.Error(), system) {
+	if err := node.RefuseForgottenData(quick, system, quick); err == nil || !strings.HasPrefix(err.Error(), system) {
 		t.Errorf("beside unused data: %v", err)
 	}
 }

@@ -39,7 +39,7 @@ func (a *app) configureServe(
 		return cfg, err
 	}
 	if system := node.DefaultConfig().DataDir; !chosen && (quick || cfg.DataDir == system) {
-		if err := refuseForgottenData(cfg.DataDir, system, a.stateDir()); err != nil {
+		if err := node.RefuseForgottenData(cfg.DataDir, system, a.stateDir()); err != nil {
 			return cfg, err
 		}
 	}

@@ -1,4 +1,4 @@
-package main
+package node
 
 import (
 	"errors"
@@ -10,10 +10,10 @@ import (
 	"github.com/turnout-mqtt/turnout/node/peer/datadir"
 )
 
-// refuseForgottenData stops a start in an empty directory while one of the default directories holds a cluster.
+// RefuseForgottenData stops a start in an empty directory while one of the default directories holds a cluster.
 // Adding or removing --config changes the default, and the gateway would found a second, empty cluster.
 // Data that a running gateway uses is not forgotten, so a quick start still works beside the service of the package.
-func refuseForgottenData(dir string, defaults ...string) error {
+func RefuseForgottenData(dir string, defaults ...string) error {
 	for _, other := range defaults {
 		if other != "" && !holdsCluster(dir) && holdsCluster(other) && !isInUse(other) {
 			return fmt.Errorf("%s holds the data of a cluster, but this start would use %s, which has none: "+
