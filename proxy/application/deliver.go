@@ -207,7 +207,7 @@ func (l *leg) deliverNext() bool {
 	}
 	d := l.inbox.pop()
 	l.chargeInbox(-d.cost)
-	if l.isLeftBehind(&d.Publish) {
+	if isGatewayTopic(d.Topic) || l.isLeftBehind(&d.Publish) {
 		receipt{d.link, d.ID, d.QoS}.send()
 		return true
 	}

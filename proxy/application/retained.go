@@ -1,11 +1,16 @@
 package application
 
 import (
+	"bytes"
 	"slices"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/application/packet"
 )
+
+// isGatewayTopic reports whether a topic has the markers and receipts with which gateways copy retained messages. An
+// application that subscribes to "#" would not see them at one broker.
+func isGatewayTopic(topic []byte) bool { return bytes.HasPrefix(topic, []byte("turnout/retained/")) }
 
 // isLeftBehind reports whether p is the original of a retained message that has followed its device to another leg.
 // That leg sends the current value. The caller holds the session's lock.

@@ -45,3 +45,13 @@ func TestCopiedRetainedMessageComesOnlyFromNewBroker(t *testing.T) {
 		app.expectMessage("v")
 	})
 }
+
+func TestApplicationSeesNoTopicsOfGateways(t *testing.T) {
+	runWorld(t, func(t *testing.T, w *world) {
+		app := w.connect(0, 0)
+		app.subscribe("#", 1)
+		w.east.link().publish(0, "turnout/retained/copied/1", "receipt")
+		w.east.link().publish(0, "turnout/other", "message")
+		app.expectMessage("message")
+	})
+}
