@@ -152,9 +152,7 @@ func (c *connection) receiveMessage(h packet.Header, body []byte) error {
 	}
 	m := Message{string(p.Topic), string(p.Payload), min(p.QoS, 1), string(p.Properties)}
 	for _, call := range c.watching {
-		if slices.Contains(call.Filters, m.Topic) {
-			call.listing.readable = append(call.listing.readable, m.Topic)
-		}
+		call.listing.silent = slices.DeleteFunc(call.listing.silent, func(topic string) bool { return topic == m.Topic })
 	}
 	if c.listing != nil {
 		c.listing.received++
@@ -194,8 +192,7 @@ func (c *connection) exchange(batch []*call) error {
 	defer func() { c.watching = nil }()
 	for _, call := range batch {
 		if call.watch {
-			c.watching = append(c.watching, call)
-			c.sendFilters(mqtt.SUBSCRIBE, call.Filters, func(string) {})
+			c.watchTopics(call)
 		}
 		if err := c.publishAll(call); err != nil {
 			return err
@@ -207,6 +204,17 @@ func (c *connection) exchange(batch []*call) error {
 		}
 	}
 	return c.listInGroups(batch)
+}
+
+// watchTopics subscribes to the topics of a call, to see on which of them a message arrives.
+func (c *connection) watchTopics(call *call) {
+	c.watching, call.listing.silent = append(c.watching, call), slices.Clone(call.Filters)
+	c.sendFilters(mqtt.SUBSCRIBE, call.Filters, func(string) {})
+	for _, topic := range call.Filters {
+		if p := (packet.Publish{Topic: []byte(topic)}); call.ping {
+			c.out = p.Append(c.out, c.version)
+		}
+	}
 }
 
 func (c *connection) publishAll(call *call) error {

@@ -33,6 +33,7 @@ type Request struct {
 	Filters []string
 
 	watch bool // subscribe before publishing, to learn which of the topics the channel may read
+	ping  bool // with watch: send an empty message that is not retained to each filter
 }
 
 // Listing answers a Request.
@@ -40,7 +41,7 @@ type Listing struct {
 	Messages map[string]Message // by topic
 	Unlisted []string           // filters that may match more
 
-	readable  []string  // with Request.watch: the topics on which a message arrived
+	silent    []string  // with Request.watch: the filters on which no message arrived
 	connected time.Time // the broker has been running since then
 	receipt   receipt   // set by Copy.listTopics
 }
@@ -176,7 +177,11 @@ func (c *Copy) transfer(ctx context.Context, brokers Brokers) (unlisted []string
 		}
 		c.noteTarget(target)
 	}
-	writes := c.planWrites(source, target)
+	deletions, hidden, err := confirmDeletions(ctx, brokers, c.From, c.planDeletions(source, target))
+	if err != nil {
+		return nil, err
+	}
+	writes := append(c.planWrites(source, target), deletions...)
 	for _, m := range writes {
 		c.outdated[m.digest()] = true
 	}
@@ -192,7 +197,7 @@ func (c *Copy) transfer(ctx context.Context, brokers Brokers) (unlisted []string
 	if len(result.unreadable) == 0 && !slices.ContainsFunc(target.Unlisted, isExact) {
 		c.storeReceipt(ctx, brokers, source.receipt.addValues(source.Messages), target.receipt)
 	}
-	return append(result.unreadable, source.Unlisted...), nil
+	return slices.Concat(result.unreadable, hidden, source.Unlisted), nil
 }
 
 // noteWrites remembers what a later run need not write again.
@@ -267,7 +272,7 @@ func (c *Copy) planWrites(source, target Listing) (writes []Message) {
 		case old.Payload == m.Payload, again && earlier == m.digest():
 		case !exists && !c.present[topic] && !(c.returning && c.stale[m.digest()]):
 			writes = append(writes, m)
-		case !exists || c.stale[m.digest()] || !c.mayReplace(old):
+		case !exists || c.stale[m.digest()] || !c.mayReplace(old) || !again && c.isRolledBack(source, target, topic):
 			c.noteConflict(topic)
 		default:
 			if writes = append(writes, m); !c.returning && !again {
@@ -275,21 +280,34 @@ func (c *Copy) planWrites(source, target Listing) (writes []Message) {
 			}
 		}
 	}
+	return writes
+}
+
+// isRolledBack reports whether the source has returned to a saved state from an earlier stay of the device: its value
+// is one that the target had before, and its receipt lacks the value that the target has now.
+func (c *Copy) isRolledBack(source, target Listing, topic string) bool {
+	return c.mirror && source.receipt != "" && !source.receipt.hasValue(target.Messages[topic]) &&
+		target.receipt.hasValue(source.Messages[topic])
+}
+
+// planDeletions returns the topics that were deleted at the source, and notes those without proof as conflicts.
+func (c *Copy) planDeletions(source, target Listing) (topics []string) {
 	for topic, old := range target.Messages {
 		_, exists := source.Messages[topic]
 		_, existed := c.settled[topic]
-		if exists || !c.mirror && !existed || slices.Contains(source.Unlisted, topic) || !c.mayReplace(old) {
+		expected := c.mirror || existed || !exists && source.receipt.hasValue(old)
+		if exists || !expected || slices.Contains(source.Unlisted, topic) || !c.mayReplace(old) {
 			continue
 		}
 		// A broker that restarted empty lacks the topic too, so deleting needs proof that the source kept its state.
 		if c.mirror && source.receipt.hasValue(old) || existed && !source.connected.After(c.sourceRead) {
-			writes = append(writes, Message{Topic: topic, QoS: 1})
+			topics = append(topics, topic)
 		} else {
 			delete(c.settled, topic) // a later run has no better proof
 			c.noteConflict(topic)
 		}
 	}
-	return writes
+	return topics
 }
 
 func (c *Copy) noteConflict(topic string) {

@@ -200,6 +200,21 @@ func TestReturnDeletesOnlyOnProof(t *testing.T) {
 			w.movePump(east, north, fsm.RetainedCopied, values{})
 			w.movePump(north, west, fsm.RetainedConflict, both)
 		},
+		"hidden by an access rule": func(w *world) {
+			w.brokers[east].change(func() { w.brokers[east].hidden = "devices/" })
+			w.movePump(east, west, fsm.RetainedUnlisted, both)
+		},
+		"restarted with the state of an earlier stay": func(w *world) {
+			w.setValues(east, values{"config": "2"})
+			saved := w.brokers[east].listValues("")
+			w.movePump(east, west, fsm.RetainedCopied, values{"config": "2", "limit": "1"})
+			newer := values{"config": "3", "limit": "1", "added": "1"}
+			w.setValues(west, newer)
+			w.movePump(west, east, fsm.RetainedCopied, newer)
+			w.brokers[east].restartEmpty()
+			w.brokers[east].change(func() { w.brokers[east].values = saved })
+			w.movePump(east, west, fsm.RetainedConflict, newer)
+		},
 		"published at the old broker after the move": func(w *world) {
 			w.setValues(west, values{"late": "1"})
 			w.movePump(east, west, fsm.RetainedConflict, values{"config": "1", "limit": "1", "late": "1"})

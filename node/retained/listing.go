@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/turnout-mqtt/turnout/proxy/application/packet"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
@@ -72,12 +71,9 @@ func (c *connection) probeMarkers() error {
 		Publish: []Message{wildcard, {Topic: c.marker, Payload: "1", QoS: 1, Properties: markerExpiry}, wildcard},
 		Filters: []string{wildcardFilter},
 	})
-	echo := newCall(context.Background(), Request{Filters: []string{ownTopics + "echo/" + id}})
-	c.watching = []*call{echo}
+	echo := newCall(context.Background(), Request{Filters: []string{ownTopics + "echo/" + id}, ping: true})
+	c.watchTopics(echo)
 	defer func() { c.watching = nil }()
-	c.sendFilters(mqtt.SUBSCRIBE, echo.Filters, func(string) {})
-	ping := packet.Publish{Topic: []byte(echo.Filters[0]), Payload: []byte("1")}
-	c.out = ping.Append(c.out, c.version)
 
 	err := c.publishAll(probe)
 	if err == nil {
@@ -87,7 +83,7 @@ func (c *connection) probeMarkers() error {
 		_, err = c.listOnce([]*call{probe})
 	}
 	switch {
-	case probe.err != nil, err != nil && len(echo.listing.readable) == 0:
+	case probe.err != nil, err != nil && len(echo.listing.silent) > 0:
 		return errMarkerDenied
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return fmt.Errorf("store marker: %w", errNotStored)
