@@ -34,9 +34,6 @@ func (f Features) NewClusterRing() RingSpec {
 // hasTightLoad reports whether the ring bounds the load of a node more tightly than releases before Level7 accept.
 func (r RingSpec) hasTightLoad() bool { return r.Algorithm == RingAlgorithm1 && r.LoadPercent < 110 }
 
-// Even reports whether the ring gives all nodes nearly the same share. A rebalance keeps such a ring.
-func (r RingSpec) Even() bool { return r.Algorithm == RingAlgorithm2 || r.hasTightLoad() }
-
 // WithEvenRing returns a copy of the cluster that uses RingAlgorithm2.
 func (c *Cluster) WithEvenRing() *Cluster {
 	even := *c

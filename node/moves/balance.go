@@ -76,10 +76,12 @@ func computeShare(devices, nodes int, held map[fsm.NodeID]int) int {
 	return devices / max(1, nodes)
 }
 
-// needsEvenRing reports whether a move is a rebalance of a cluster that does not have an even ring yet.
+// needsEvenRing reports whether a move is a rebalance of a cluster that does not have rendezvous hashing yet.
+// When a node is added, a ring with bounded load also swaps devices among the full nodes. A rebalance does not move
+// those, so it would leave the nodes uneven.
 func needsEvenRing(topo *fsm.Topology, spec *fsm.MoveSpec) bool {
 	c := topo.Cluster(spec.To)
-	return spec.Rebalance && c != nil && !c.Spec.Ring.Even()
+	return spec.Rebalance && c != nil && c.Spec.Ring.Algorithm != fsm.RingAlgorithm2
 }
 
 // takes reports whether a device is to go, and counts it as gone.

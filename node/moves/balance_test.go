@@ -139,12 +139,12 @@ func TestRebalanceCountsDevicesWhereTheirRuleLeads(t *testing.T) {
 	}
 }
 
-func TestRebalanceKeepsTheDefaultRing(t *testing.T) {
+func TestRebalanceReplacesTheDefaultRing(t *testing.T) {
 	w := newWorld(t, 0)
 	w.Write(&fsm.RaiseFeatures{Level: fsm.Level7})
 	w.EditSpec(func(s *fsm.ClusterSpec) { s.Ring = fsm.Level7.NewClusterRing() })
 	w.Write(&fsm.Bind{Bindings: w.listBindings("dev-", 500, "w1")})
-	if p := w.planRebalance(); p.NewRing || p.Devices < 200 {
+	if p := w.planRebalance(); !p.NewRing || p.Devices < 200 {
 		t.Errorf("%+v", p)
 	}
 }
