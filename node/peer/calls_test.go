@@ -224,7 +224,7 @@ func TestStatusDuringStart(t *testing.T) {
 	g.stop()
 	g.before = func(p *Peer) { starting.Store(p) }
 	client := link.NewClient(&link.Dialer{
-		Life: t.Context(), Self: "another", Timeout: limit, Cluster: func() string { return cluster }, Elsewhere: func(fsm.GatewayID, link.Purpose) string { return "" },
+		Life: t.Context(), Self: g.ID(), Timeout: limit, Cluster: func() string { return cluster }, Elsewhere: func(fsm.GatewayID, link.Purpose) string { return "" },
 	})
 	defer client.CloseIdle()
 	at := link.Target{ID: g.ID(), Address: g.Addr()}

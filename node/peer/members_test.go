@@ -16,7 +16,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/node/peer/datadir"
 	"github.com/turnout-mqtt/turnout/node/peer/link"
 )
 
@@ -186,7 +185,7 @@ func TestBusyGatewayAnswersForItsStatus(t *testing.T) {
 	const places = 256 // for calls that do something
 	for n := int32(connections); n < places; n += connections {
 		more := link.NewClient(&link.Dialer{
-			Life: t.Context(), Self: fsm.GatewayID(datadir.NewUUID()), Timeout: limit, Cluster: a.ClusterID, Elsewhere: func(fsm.GatewayID, link.Purpose) string { return "" },
+			Life: t.Context(), Self: a.ID(), Timeout: limit, Cluster: a.ClusterID, Elsewhere: func(fsm.GatewayID, link.Purpose) string { return "" },
 		})
 		defer more.CloseIdle()
 		for range connections {

@@ -84,7 +84,7 @@ func TestCallsRefuseBadBodies(t *testing.T) {
 	g := f.all[0]
 	ctx := within(t, limit)
 	other := link.NewClient(&link.Dialer{
-		Life: ctx, Self: fsm.GatewayID(datadir.NewUUID()), Timeout: limit, Cluster: g.ClusterID, Elsewhere: func(fsm.GatewayID, link.Purpose) string { return "" },
+		Life: ctx, Self: g.ID(), Timeout: limit, Cluster: g.ClusterID, Elsewhere: func(fsm.GatewayID, link.Purpose) string { return "" },
 	})
 	defer other.CloseIdle()
 	var rpc *link.CallError

@@ -24,7 +24,8 @@ func TestWithdrawnAuthorityEndsConnections(t *testing.T) {
 	}
 	g := f.add()
 	f.ready()
-	d := strangerTo(t, g, old.Gateway("gw-7"))
+	d := strangerTo(t, g, old.Gateway("gw-1"))
+	d.Self = g.ID() // only members may call
 	stays := link.NewClient(d)
 	defer stays.CloseIdle()
 	ask := func(c *link.Client) error {
@@ -61,7 +62,9 @@ func TestWithdrawnAuthorityEndsConnections(t *testing.T) {
 	if _, err := raft.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("the Raft connection of before: %v", err)
 	}
-	fresh := link.NewClient(strangerTo(t, g, next.Gateway("gw-7")))
+	renewed := strangerTo(t, g, next.Gateway("gw-1"))
+	renewed.Self = g.ID()
+	fresh := link.NewClient(renewed)
 	defer fresh.CloseIdle()
 	if err := ask(fresh); err != nil {
 		t.Errorf("under the present authority: %v", err)
