@@ -220,9 +220,12 @@ var errRemoved = &fsm.Error{
 	Message: "the gateway with the authority was removed from its cluster",
 }
 
-// checkNotRemoved keeps a removed gateway from using the authority's key. It asks the others, because it may not know
-// of its removal yet. Their silence is no refusal: invites must work without a quorum.
-func (v *invites) checkNotRemoved() error {
+// checkIssuer keeps a removed or detached gateway from using the authority's key. It asks the others, because it may
+// not know of its removal yet. Their silence is no refusal: invites must work without a quorum.
+func (v *invites) checkIssuer() error {
+	if v.peer.Detached() {
+		return fsm.NewError(fsm.CodeConflict, "", "gateway %s is detached from its cluster; see turnout status", v.name)
+	}
 	if v.peer.Status().State == peer.StateRemoved {
 		return errRemoved
 	}

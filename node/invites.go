@@ -36,7 +36,7 @@ func newInvites(c *Config, tables *fsm.Tables, log *slog.Logger) *invites {
 		var err error
 		v.authority, err = dir.OpenAuthority(v.describeCluster, time.Now, log)
 		if err == nil {
-			v.authority.CheckIssuer, v.authority.IsRemoved = v.checkNotRemoved, v.isRemoved
+			v.authority.CheckIssuer, v.authority.IsRemoved = v.checkIssuer, v.isRemoved
 			log.Info("this gateway holds the cluster's authority", "dir", dir)
 		} else if !errors.Is(err, fs.ErrNotExist) { // devices do not depend on it
 			log.Error("the authority is unusable, so invites and renewals fail", "error", err)

@@ -134,6 +134,9 @@ func TestGatewayWithLostDiskRefusesDevices(t *testing.T) {
 	dir := t.TempDir()
 	stranger = s.start(dir, "--auto-tls", "--peer", first.peer)
 	stranger.wantDetached("an existing cluster expects")
+	if r := run(t, nil, "", "gateway", "invite", "--url", stranger.url); !strings.Contains(r.stderr, "is detached") {
+		t.Errorf("a detached gateway answers a request for an invite with %q", r.stderr)
+	}
 	stranger.stop()
 	stranger = s.start(dir) // nobody dials this address
 	defer stranger.stop()

@@ -165,7 +165,8 @@ func admitApplicant(who Applicant, cluster Cluster, records map[string]record, n
 		}
 	}
 	if taken[wanted] && !who.AnyName {
-		return "", fmt.Errorf("another gateway has the name %s; choose a different --name", wanted)
+		return "", fmt.Errorf("another gateway has the name %s; choose a different --name, or, if this one replaces it, "+
+			"run turnout gateway remove %[1]s first", wanted)
 	}
 	label := wanted
 	for i := 2; taken[label]; i++ {

@@ -20,6 +20,8 @@ type admission struct {
 	*core
 	// apply puts an entry into the log of this gateway, which leads.
 	apply func(context.Context, *consensus, []byte) (fsm.Result, error)
+	// isDetached reports whether this gateway's cluster may be a second one, which must not grow.
+	isDetached func() bool
 }
 
 // handleCalls registers the handlers for joining and removal.
@@ -87,6 +89,8 @@ func (a *admission) admit(ctx context.Context, node *consensus, req joinRequest)
 	switch {
 	case known == nil && a.established.Load() != node.CurrentTerm():
 		return link.Refuse(fsm.CodeNoLeader, "the leader's term has just begun")
+	case known == nil && a.isDetached():
+		return link.Refuse(fsm.CodeConflict, "the gateway at this address is detached from its cluster; join through a member")
 	case known == nil && req.HasData:
 		return link.Refuse(fsm.CodeNotFound, "not in the configuration of the cluster: it was removed")
 	case known != nil && !req.HasData && known.Suffrage == raft.Voter:
@@ -102,10 +106,9 @@ func (a *admission) admit(ctx context.Context, node *consensus, req joinRequest)
 	if err != nil {
 		return link.Refuse(fsm.CodeInvalid, "the leader cannot reach the gateway at its advertised address: %v", err)
 	}
-	switch {
-	case known == nil:
+	if known == nil {
 		err = a.removeStale(ctx, node, f, at)
-	case at.ID != a.id: // the leader itself has moved if it says so
+	} else { // also for the leader itself, which may be the clone of an only voter
 		err = a.checkMoved(ctx, known, there)
 	}
 	if err != nil {
@@ -131,7 +134,7 @@ func (a *admission) checkReachable(ctx context.Context, at link.Target) (statusR
 		if at.Address != a.address {
 			return statusReply{}, errors.New(copiedLeader)
 		}
-		return statusReply{}, nil
+		return statusReply{GossipAddress: a.gossip.Address()}, nil
 	}
 	return a.statusOf(ctx, at)
 }

@@ -123,7 +123,7 @@ func (p *Peer) assemble() {
 	p.levels = levels{core: c, apply: p.proposer.applyHere}
 	p.proposer = proposer{core: c, levels: &p.levels, levelOf: fsm.FeaturesOf, stuck: &p.node.stuck}
 	p.membership = membership{core: c, node: &p.node, admission: &p.admission, propose: p.Propose}
-	p.admission = admission{core: c, apply: p.proposer.applyHere}
+	p.admission = admission{core: c, apply: p.proposer.applyHere, isDetached: p.Detached}
 	p.callers = callers{core: c, barrier: p.proposer.barrier}
 	p.duties = duties{core: c}
 	p.leaders = leaders{core: c, removed: &p.membership.removed}

@@ -102,7 +102,9 @@ func (m *membership) register(c *consensus) {
 	req := joinRequest{ID: m.id, Address: m.address, Cluster: m.clusterID(), HasData: true}
 	if c.State() == raft.Leader {
 		err := m.admission.admit(ctx, c, req)
-		if err != nil {
+		if err == nil {
+			m.detached.copied.Store(false)
+		} else if !m.noteRefusal(err.Error()) { // the clone of an only voter elects itself
 			m.logger.Warn("own address not changed", "error", err)
 		}
 		m.removal.confirmed.Store(m.removal.confirmed.Load() && err != nil)
