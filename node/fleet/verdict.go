@@ -21,7 +21,7 @@ var alarmTimes = regexp.MustCompile(`\d{4}-\d\d-\d\dT[0-9:.]+Z`)
 func (f *Fleet) JudgeFleet(ctx context.Context) client.FleetHealth {
 	answers, missing := askAll[alarmsReply](ctx, &f.gateways, callAlarms, alarmsRequest{Failures: true})
 	topo := f.tables.Topology()
-	if len(answers) == 0 { // this gateway is not in the roster, and its own alarms may say why
+	if len(answers) == 0 || !f.isInRoster(topo) { // this gateway is not in the roster, and its own alarms may say why
 		own, _ := f.answerAlarms(ctx, alarmsRequest{Failures: true})
 		answers = append(answers, answer[alarmsReply]{"this gateway", own})
 	}
@@ -60,6 +60,16 @@ func (f *Fleet) JudgeFleet(ctx context.Context) client.FleetHealth {
 		out.Verdict = client.VerdictHealthy
 	}
 	return out
+}
+
+// isInRoster reports whether the tables list this gateway. Those of a clone may be older than its row.
+func (f *Fleet) isInRoster(topo *fsm.Topology) bool {
+	self, ok := f.asker.(interface{ ID() fsm.GatewayID })
+	if ok {
+		_, ok = topo.Gateway(self.ID())
+		return ok
+	}
+	return true
 }
 
 func nameGateway(topo *fsm.Topology, id fsm.GatewayID) string {

@@ -284,6 +284,7 @@ func (p *Peer) newLink(listener net.Listener) *link.Link {
 		Dialer: link.Dialer{
 			Life: p.ctx, Self: p.id, Name: p.files.certificates.Label(), Timeout: p.timing.Handshake, Cluster: p.ClusterID, Elsewhere: p.gossipedAddress,
 			TLS: p.files.certificates.Client, Identify: p.checkCertificate, TLSFailed: p.clocks.noteTLS, Via: p.via,
+			IsClone: p.membership.detached.copied.Load,
 		},
 		ServerTLS: p.files.certificates.Server, Trusts: p.files.certificates.Trusts, Calls: p.opts.Calls, Logger: p.logger,
 		Streams: p.opts.Streams, Guests: p.opts.Guests, CheckMember: p.callers.checkMember,

@@ -41,6 +41,10 @@ type Dialer struct {
 	// Elsewhere returns another address to try for a gateway, empty for none.
 	Elsewhere func(fsm.GatewayID, Purpose) string
 
+	// IsClone reports whether another gateway runs with this id. A clone makes no Raft connections, because the clone
+	// of an only voter would be a second leader. It may be nil.
+	IsClone func() bool
+
 	// TLS returns the present configuration, nil for a plain connection. The function is nil without TLS; the next two are not called then.
 	TLS func() *tls.Config
 	// Identify checks that the owner of a certificate may be the gateway id, which calls itself name (empty when it does not say).

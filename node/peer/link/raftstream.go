@@ -54,6 +54,9 @@ func (s *RaftStream) Dial(address raft.ServerAddress, timeout time.Duration) (ne
 	if s.Isolated() {
 		return nil, errIsolated
 	}
+	if s.dialer.IsClone != nil && s.dialer.IsClone() {
+		return nil, errors.New("dial gateway: another gateway runs with this gateway's id")
+	}
 	ctx, cancel := context.WithTimeout(s.ctx, timeout)
 	defer cancel()
 	conn, err := s.dialer.Dial(ctx, to, ForRaft)
