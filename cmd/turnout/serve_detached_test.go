@@ -229,6 +229,23 @@ func TestCloneWithInviteDoesNotStart(t *testing.T) {
 	third.awaitServing()
 }
 
+func TestOriginalThatStartsAfterItsCloneRefusesDevices(t *testing.T) {
+	s := newSite(t)
+	first, dir := s.start(t.TempDir(), "--auto-tls"), t.TempDir()
+	defer first.stop()
+	first.awaitServing()
+	original := s.start(dir, "--invite-file", first.invite())
+	original.awaitServing()
+	original.stop()
+	clone := s.start(copyDirectory(t, dir))
+	defer clone.stop()
+	clone.awaitServing()
+	await.True(t, "the clone has the place", func() bool { return strings.Contains(first.run("gateway", "list"), clone.peer) })
+	original = s.start(dir, "--peer", original.peer)
+	defer original.stop()
+	original.wantDetached("was copied")
+}
+
 func TestCloneRefusesDevices(t *testing.T) {
 	s := newSite(t)
 	firstDir, dir := t.TempDir(), t.TempDir()

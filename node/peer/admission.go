@@ -102,6 +102,9 @@ func (a *admission) admit(ctx context.Context, node *consensus, req joinRequest)
 	case known == nil && req.Features < level:
 		return link.Refuse(fsm.CodeUnsupported, "this cluster uses feature level %d, the release of the gateway knows %d: upgrade it", level, req.Features)
 	}
+	if known != nil { // checkMoved must hear who answers at each address now
+		a.link.CloseIdleProbes()
+	}
 	there, err := a.checkReachable(ctx, at)
 	if err != nil {
 		return link.Refuse(fsm.CodeInvalid, "the leader cannot reach the gateway at its advertised address: %v", err)

@@ -120,6 +120,10 @@ func (c *Client) Probe(ctx context.Context, to Target, path string, request, rep
 	return c.do(ctx, c.probes, to, path, false, request, reply)
 }
 
+// CloseIdleProbes makes the next probes dial again. An open connection may lead to the address that Dialer.Elsewhere
+// named while nothing answered at the target's own.
+func (c *Client) CloseIdleProbes() { c.probes.CloseIdleConnections() }
+
 func (c *Client) do(ctx context.Context, client *http.Client, to Target, path string, forwarded bool, request, reply any) error {
 	body, err := wire.Marshal(request)
 	if err != nil {
