@@ -73,3 +73,13 @@ func TestSilentGatewayDoesNotHideRefusals(t *testing.T) {
 		}
 	})
 }
+
+func TestMoveSaysThatClosingIsStopped(t *testing.T) {
+	play(t, 100, func(w *world) {
+		w.Write(&fsm.PutSettings{Closing: &fsm.ClosingChange{Stopped: new(true)}})
+		w.start(westToEast(100))
+		if m := w.moves.ListMoves()[0]; !strings.Contains(m.Reason, "--resume-closing") {
+			t.Errorf("%+v", m)
+		}
+	})
+}

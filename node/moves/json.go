@@ -149,8 +149,12 @@ func reportProgress(m *fsm.Move) client.MoveProgress {
 // ListMoves implements api.Moves.
 func (m *Moves) ListMoves() []client.Move {
 	out, unmarked := []client.Move{}, m.tables.ListMovesWithoutMarks()
+	stopped := m.tables.Topology().Settings.Closing.Stopped
 	for _, move := range slices.Backward(m.tables.Moves()) {
 		item := moveJSON(move)
+		if move.State == fsm.MoveRunning && move.Spec.Close != fsm.CloseNextConnect && stopped {
+			item.Reason = `--stop-closing holds connected devices until "turnout settings set --resume-closing"`
+		}
 		if slices.Contains(unmarked, move.ID) {
 			item.Reason = "an older release restored a backup: the counts are from before, and a revert is not possible"
 		}
