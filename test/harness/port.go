@@ -66,38 +66,52 @@ const (
 	freePortHigh = 32000
 )
 
-// given are the ports that FreePorts has returned in this process. It is the process's and not a caller's, because tests run side by side, and
-// whoever stops a program for a while must find its ports free.
-var given struct {
+// portBlockSize is how many ports a process reserves at once.
+const portBlockSize = 50
+
+// reserved has the blocks of ports that this process owns. It listens on the first port of each until it ends, so other
+// test processes choose other blocks. No port is given out twice: a test that stops a program must find its ports free.
+var reserved struct {
 	sync.Mutex
-	ports map[int]bool
+	locks []net.Listener
+	left  []int
 }
 
-// FreePorts returns n distinct TCP ports that were free on 127.0.0.1 a moment ago, and that no other call in this process returned. They are
-// not held: another process may bind one before its user does. The race is small, since the ports lie outside the range from which the kernel
-// serves outgoing connections and port 0, and the choice is random; a caller that loses it sees a bind error.
+// FreePorts returns n distinct TCP ports that were free on 127.0.0.1 a moment ago, and that no other call returned,
+// neither in this process nor in another one that still runs.
 func FreePorts(n int) ([]int, error) {
-	given.Lock()
-	defer given.Unlock()
-	if given.ports == nil {
-		given.ports = map[int]bool{}
-	}
+	reserved.Lock()
+	defer reserved.Unlock()
 	ports := make([]int, 0, n)
-	for tries := 0; len(ports) < n; tries++ {
-		if tries > 200+20*n {
+	for len(ports) < n {
+		if len(reserved.left) == 0 && !reservePortBlock() {
 			return nil, fmt.Errorf("find ports: only %d of %d are free", len(ports), n)
 		}
-		port := freePortLow + rand.IntN(freePortHigh-freePortLow)
-		if given.ports[port] {
-			continue
+		port := reserved.left[0]
+		reserved.left = reserved.left[1:]
+		if ln, err := listenOnLoopback(port); err == nil {
+			_ = ln.Close()
+			ports = append(ports, port)
 		}
-		ln, err := net.Listen("tcp4", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
-		if err != nil {
-			continue
-		}
-		_ = ln.Close()
-		given.ports[port] = true
-		ports = append(ports, port)
 	}
 	return ports, nil
+}
+
+// reservePortBlock adds a random free block to reserved, whose lock the caller holds.
+func reservePortBlock() bool {
+	for _, block := range rand.Perm((freePortHigh - freePortLow) / portBlockSize) {
+		first := freePortLow + block*portBlockSize
+		if lock, err := listenOnLoopback(first); err == nil {
+			reserved.locks = append(reserved.locks, lock)
+			for port := first + 1; port < first+portBlockSize; port++ {
+				reserved.left = append(reserved.left, port)
+			}
+			return true
+		}
+	}
+	return false
+}
+
+func listenOnLoopback(port int) (net.Listener, error) {
+	return net.Listen("tcp4", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
 }
