@@ -27,7 +27,7 @@ func TestRefusedDevice(t *testing.T) {
 			b.clicks("Unknown device")
 			b.sees("Refusals")
 			b.clicks(id)
-			b.sees("Refused", "there is no record of the device", "Assign it to a cluster")
+			b.sees("Refused", "no record names a cluster for the device", "Assign it to a cluster")
 			b.clicks("Assign")
 			b.chooses("Cluster", "west")
 			b.presses(kb.Tab + kb.Tab + kb.Enter) // past the other field to the button
@@ -72,7 +72,7 @@ func TestLeftDevice(t *testing.T) {
 	b.sees("Not connected", "the broker closed the connection", "another device uses the same client identifier")
 	b.open("/refusals")
 	b.clicks(`"pump\u202egnp.exe"`)
-	b.sees(`"pump\u202egnp.exe"`, "there is no record of the device")
+	b.sees(`"pump\u202egnp.exe"`, "no record names a cluster for the device")
 	b.open("/devices/nobody")
 	b.clicks("refusals without a name")
 	b.sees("No device was refused")
