@@ -24,7 +24,7 @@ type room struct {
 // it rests on.
 var rooms = map[string]room{
 	"fsm":                {nil, "ground floor: the tables know nobody, so that everybody can know them"},
-	"proxy/mqtt":         {nil, "ground floor: the wire is a matter of the standard alone"},
+	"proxy/mqtt":         {[]string{"proxy/internal/wire"}, "the wire is a matter of the standard alone"},
 	"api/client":         {nil, "ground floor: it is the public package, so other programs import it and get nothing else"},
 	"node/peer/durable":  {nil, "ground floor: files, whatever is in them"},
 	"proxy/textfile":     {nil, "ground floor: bytes as editors save them, and the certificates in them"},
@@ -37,7 +37,7 @@ var rooms = map[string]room{
 	"node/peer/gossip":   {[]string{"fsm", "node/peer/liblog", "node/peer/wire"}, "gossip shows who is up; what follows from it is decided elsewhere"},
 	"node/peer/wire":     {nil, "ground floor: the encoding between gateways"},
 	"node/peer/liblog":   {nil, "ground floor: the logs of libraries"},
-	"node/upstream":      {[]string{"node/signedhttp", "fsm", "node/upstream/driver", "proxy/mqtt", "node/upstream/emqx", "node/upstream/emqx4", "node/upstream/rabbitmq", "node/upstream/vernemq", "node/upstream/dns", "proxy/cause", "proxy/dial"}, "the management side of brokers knows no gateway internals, only how to dial and the words for failed connections"},
+	"node/upstream":      {[]string{"proxy/application/packet", "node/signedhttp", "fsm", "node/upstream/driver", "proxy/mqtt", "node/upstream/emqx", "node/upstream/emqx4", "node/upstream/rabbitmq", "node/upstream/vernemq", "node/upstream/dns", "proxy/cause", "proxy/dial"}, "the management side of brokers knows no gateway internals, only how to dial and the words for failed connections"},
 	"proxy/websocket":    {[]string{"proxy/event", "proxy/mqtt"}, "frames stand on connections and end where packets do; who may connect is decided elsewhere"},
 	"proxy/proxyheader":  {nil, "ground floor: the PROXY protocol, whoever may send it"},
 	"proxy/listenertls":  {[]string{"proxy/textfile"}, "certificates and revocation lists for any kind of listener"},
@@ -75,7 +75,7 @@ var rooms = map[string]room{
 	"node/upgrade":       {[]string{"api/client", "proxy/listen"}, "processes and sockets; sessions and tables are opaque to it"},
 	"node/filewatch":     {nil, "ground floor: it compares files and calls back; what is in them is for others to read"},
 	"cmd/turnout":        {[]string{"node", "node/upgrade", "api/client", "api/devicelist", "api/fleetfile", "api/yamlfile", "proxy/textfile"}, "the CLI is a client, and reads the files of people; only serve reaches into the product, through node"},
-	"cmd/turnout-bench":  {[]string{"proxy/mqtt"}, "the load generator knows the wire and nothing of what it measures"},
+	"cmd/turnout-bench":  {[]string{"proxy/application/packet", "proxy/mqtt"}, "the load generator knows the wire and nothing of what it measures"},
 	"cmd/turnout-demo":   {[]string{"api/client", "test/harness", "test/harness/fleet"}, "the demo plays user, with test brokers"},
 	"test/harness":       {nil, "brokers and clients as the outside world sees them"},
 	"test/harness/fleet": {[]string{"node", "api/client", "test/harness"}, "whole gateways in one process, for the demo and the journeys"},
@@ -100,7 +100,8 @@ var rooms = map[string]room{
 	"node/upstream/emqx":   {[]string{"fsm", "node/upstream/driver", "node/upstream/internal/census"}, "one product's API; polling and commands are the same for all"},
 
 	"proxy/application":         {[]string{"fsm", "proxy/application/packet", "proxy/application/preface", "proxy/cause", "proxy/listen", "proxy/mqtt", "proxy/proxyheader", "proxy/route"}, "where devices are and how gateways talk is behind interfaces"},
-	"proxy/application/packet":  {[]string{"proxy/mqtt"}, "packets, whoever sends them"},
+	"proxy/internal/wire":       {nil, "ground floor: lengths, strings and properties, whatever packet has them"},
+	"proxy/application/packet":  {[]string{"proxy/internal/wire", "proxy/mqtt"}, "packets, whoever sends them"},
 	"proxy/application/preface": {[]string{"proxy/event", "proxy/mqtt", "proxy/proxyheader", "proxy/websocket"}, "the transports of device listeners on a blocking connection"},
 
 	"api/fanout":   {nil, "ground floor: jobs in parallel and in order, whatever they do"},

@@ -3,12 +3,12 @@
 package main
 
 import (
-	"encoding/binary"
 	"io"
 	"strconv"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/turnout-mqtt/turnout/proxy/application/packet"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
@@ -169,12 +169,13 @@ func (p *peer) packet(b []byte) (n int, end ending) {
 	out := p.l.out
 	switch t := mqtt.TypeOf(b[0]); t {
 	case mqtt.PUBLISH:
-		return p.echo(b[:total])
+		return p.publish(b[:total])
 	case mqtt.PUBREL:
 		if total < 4 {
 			return 0, failProtocol
 		}
-		out = append(out, byte(mqtt.PUBCOMP)<<4, 2, b[2], b[3])
+		id, _ := mqtt.ParseAck(b[:total])
+		out = mqtt.AppendAck(out, mqtt.PUBCOMP, id)
 	case mqtt.PINGREQ:
 		p.a.seen.Pings++
 		out = append(out, byte(mqtt.PINGRESP)<<4, 0)
@@ -218,159 +219,50 @@ func (p *peer) connect(b []byte) (n int, end ending) {
 		p.l.out = append(p.l.out, byte(mqtt.CONNACK)<<4, 2, 0, mqtt.ReturnAccepted)
 	case len(c.ClientID) > 0:
 		p.l.out = append(p.l.out, byte(mqtt.CONNACK)<<4, 3, 0, mqtt.CodeSuccess, 0)
-	default:
-		p.l.out = appendAssigned(p.l.out, a.seen.Connects)
+	default: // 5.0 §3.2.2.3.7
+		assigned := packet.Properties{AssignedClientID: "auto-" + strconv.FormatUint(a.seen.Connects, 10)}
+		p.l.out = packet.AppendAcceptance(p.l.out, c.Version, false, &assigned)
 	}
 	return total, going
 }
 
-// appendAssigned appends a CONNACK that gives the client an identifier (5.0 §3.2.2.3.7).
-func appendAssigned(dst []byte, n uint64) []byte {
-	id := strconv.AppendUint([]byte("auto-"), n, 10)
-	dst = append(dst, byte(mqtt.CONNACK)<<4, byte(6+len(id)), 0, mqtt.CodeSuccess, byte(3+len(id)), 0x12, 0, byte(len(id)))
-	return append(dst, id...)
-}
-
-// publish answers a PUBLISH as soon as its packet identifier is there and passes over the rest.
+// publish answers a PUBLISH as soon as its packet identifier is there, and skips the rest. A PUBLISH that is echoed
+// must be whole.
 func (p *peer) publish(b []byte) (n int, end ending) {
-	total, ok, err := mqtt.PacketLength(b, 0)
-	if err != nil {
-		return 0, failProtocol
-	}
-	if !ok {
-		return 0, going
-	}
-	head, ok := publishHead(b, total)
+	total, known, err := mqtt.PacketLength(b, 0)
+	n = min(total, len(b))
+	m, ok := mqtt.ParsePublishHead(b[:n])
 	switch {
+	case err != nil, m.QoS == 3, known && !ok && n == total:
+		return 0, failProtocol
 	case !ok:
-		return 0, failProtocol
-	case head > len(b):
 		return 0, going
+	case m.QoS == 1:
+		p.l.out = mqtt.AppendAck(p.l.out, mqtt.PUBACK, m.ID)
+	case m.QoS == 2:
+		p.l.out = mqtt.AppendAck(p.l.out, mqtt.PUBREC, m.ID)
 	}
 	p.a.seen.Messages++
-	p.acknowledge(b, head)
-	if total > len(b) {
-		p.skip = total - len(b)
-		return len(b), going
+	if p.subscribed && p.a.b.echo {
+		p.a.seen.Echoed++
+		// Payload begins with the properties of 5.0, so the form of 3.1.1 serves all versions.
+		p.l.out = mqtt.AppendPublish(p.l.out, mqtt.V311, mqtt.Publish{Topic: m.Topic, Payload: m.Payload})
 	}
-	return total, going
-}
-
-// publishHead is the length of a PUBLISH up to and with its packet identifier (3.1.1 §3.3.2), or more than len(b) when that cannot be
-// told yet. ok false: it does not fit into total.
-func publishHead(b []byte, total int) (head int, ok bool) {
-	at := 2
-	for i := 1; i < len(b) && b[i] >= 0x80; i++ {
-		at++
-	}
-	qos := b[0] >> 1 & 3
-	if qos == 3 || total < at+2 {
-		return 0, false
-	}
-	if len(b) < at+2 {
-		return at + 2, true
-	}
-	head = at + 2 + int(binary.BigEndian.Uint16(b[at:]))
-	if qos > 0 {
-		head += 2
-	}
-	return head, head <= total
-}
-
-// acknowledge answers the PUBLISH b, whose identifier ends at head.
-func (p *peer) acknowledge(b []byte, head int) {
-	switch b[0] >> 1 & 3 {
-	case 1:
-		p.l.out = append(p.l.out, byte(mqtt.PUBACK)<<4, 2, b[head-2], b[head-1])
-	case 2:
-		p.l.out = append(p.l.out, byte(mqtt.PUBREC)<<4, 2, b[head-2], b[head-1])
-	}
-}
-
-// echo answers a complete PUBLISH of a connection that has subscribed, and sends it back.
-func (p *peer) echo(b []byte) (n int, end ending) {
-	head, ok := publishHead(b, len(b))
-	if !ok {
-		return 0, failProtocol
-	}
-	p.a.seen.Messages++
-	p.acknowledge(b, head)
-	p.a.seen.Echoed++
-	qos := b[0] >> 1 & 3
-	if qos == 0 {
-		p.l.out = append(p.l.out, b[0]&0xF6) // without DUP and RETAIN
-		p.l.out = append(p.l.out, b[1:]...)
-		return len(b), going
-	}
-	// The topic stays, the packet identifier goes, and what is behind it, 5.0 properties included, stays.
-	at := 2
-	for i := 1; b[i] >= 0x80; i++ {
-		at++
-	}
-	p.l.out = append(p.l.out, byte(mqtt.PUBLISH)<<4)
-	p.l.out = binary.AppendUvarint(p.l.out, uint64(len(b)-at-2)) // the encoding of 3.1.1 §2.2.3 is the same
-	p.l.out = append(p.l.out, b[at:head-2]...)
-	p.l.out = append(p.l.out, b[head:]...)
-	return len(b), going
+	p.skip = total - n
+	return n, going
 }
 
 // subscribe answers SUBSCRIBE, granting QoS 0 for each filter, and UNSUBSCRIBE (3.1.1 §3.8 to §3.11).
 func (p *peer) subscribe(b []byte) (n int, end ending) {
-	total, at := len(b), 2
-	for i := 1; b[i] >= 0x80; i++ {
-		at++
-	}
-	t := mqtt.TypeOf(b[0])
-	if total < at+2 {
+	id, filters, ok := mqtt.ParseFilters(b, p.version)
+	if !ok || len(filters) == 0 {
 		return 0, failProtocol
 	}
-	id, rest := b[at:at+2], b[at+2:]
-	if p.version == mqtt.V5 {
-		size, width := binary.Uvarint(rest)
-		if width <= 0 || width > 4 || size > uint64(len(rest)-width) {
-			return 0, failProtocol
-		}
-		rest = rest[width+int(size):]
-	}
-	options := 0
-	if t == mqtt.SUBSCRIBE {
-		options = 1
-	}
-	filters := 0
-	for len(rest) > 0 {
-		if len(rest) < 2 {
-			return 0, failProtocol
-		}
-		size := 2 + int(binary.BigEndian.Uint16(rest)) + options
-		if size > len(rest) {
-			return 0, failProtocol
-		}
-		rest = rest[size:]
-		filters++
-	}
-	if filters == 0 {
-		return 0, failProtocol
-	}
-	p.answerSubscribe(t, id, filters)
-	return total, going
-}
-
-func (p *peer) answerSubscribe(t mqtt.PacketType, id []byte, filters int) {
-	codes, answer, properties := filters, mqtt.SUBACK, 0
-	if t == mqtt.UNSUBSCRIBE {
-		answer = mqtt.UNSUBACK
-		if p.version != mqtt.V5 {
-			codes = 0 // only 5.0 has codes there (§3.11.3)
-		}
-	} else {
-		p.subscribed = true
+	answer := packet.Ack{Type: mqtt.UNSUBACK, ID: id, Codes: make([]byte, len(filters))}
+	if mqtt.TypeOf(b[0]) == mqtt.SUBSCRIBE {
+		answer.Type, p.subscribed = mqtt.SUBACK, true
 		p.a.seen.Subscribes++
 	}
-	if p.version == mqtt.V5 {
-		properties = 1
-	}
-	p.l.out = append(p.l.out, byte(answer)<<4)
-	p.l.out = binary.AppendUvarint(p.l.out, uint64(2+properties+codes))
-	p.l.out = append(p.l.out, id...)
-	p.l.out = append(p.l.out, make([]byte, properties+codes)...)
+	p.l.out = answer.Append(p.l.out, p.version)
+	return len(b), going
 }

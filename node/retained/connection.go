@@ -70,7 +70,7 @@ func (c *connection) close() {
 			deletion := packet.Publish{Topic: []byte(c.marker), Retain: true}
 			c.out = deletion.Append(c.out, c.version)
 		}
-		c.out = append(c.out, byte(mqtt.DISCONNECT)<<4, 0)
+		c.out = append(c.out, mqtt.ClientDisconnect(c.version)...)
 		_ = c.flush() // a courtesy
 		c.unwatch()
 		_ = c.socket.Close()

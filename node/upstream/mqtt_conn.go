@@ -2,11 +2,12 @@ package upstream
 
 import (
 	"bufio"
-	"encoding/binary"
 	"errors"
 	"net"
 	"sync"
 	"time"
+
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
 // Limits of a packet from a broker.
@@ -17,7 +18,7 @@ const (
 
 const mqttWriteTimeout = 5 * time.Second
 
-var errPacketTooLarge = errors.New("packet from the broker is too large")
+var errPacketTooLarge = errors.New("packet from the broker is too large or not MQTT")
 
 // boundedConn follows the packet boundaries of what a broker sends and fails before a packet that is too large: MQTT clients make room
 // for the length that a packet announces. It also bounds the time of each write, and its lock keeps packets of several
@@ -28,11 +29,8 @@ type boundedConn struct {
 	subscribes bool
 	unsent     []byte // the start of a packet that a writer with the lock has not finished
 
-	in       *bufio.Reader // the clients read a header byte by byte
-	rest     int           // bytes of the current packet still to come
-	inLength bool          // between the first byte of a packet and the end of its remaining length
-	digits   int           // bytes of the remaining length so far
-	length   int
+	in   *bufio.Reader // the clients read a header byte by byte
+	rest int           // bytes of the current packet still to come
 }
 
 // Read implements net.Conn. It is called by one goroutine at a time.
@@ -40,35 +38,18 @@ func (c *boundedConn) Read(b []byte) (int, error) {
 	if c.in == nil {
 		c.in = bufio.NewReader(c.Conn)
 	}
-	n, err := c.in.Read(b)
-	for rest := b[:n]; len(rest) > 0; {
-		if c.rest > 0 {
-			k := min(c.rest, len(rest))
-			c.rest -= k
-			rest = rest[k:]
-			continue
+	for size := 2; c.rest == 0; size++ { // until the fixed header is complete
+		header, err := c.in.Peek(size)
+		if err != nil {
+			return 0, err
 		}
-		if !c.next(rest[0]) {
+		if c.rest, _, err = mqtt.PacketLength(header, size+c.packetLimit()); err != nil {
 			return 0, errPacketTooLarge
 		}
-		rest = rest[1:]
 	}
+	n, err := c.in.Read(b[:min(len(b), c.rest)])
+	c.rest -= n
 	return n, err
-}
-
-// next takes a byte of a fixed header (MQTT 5.0 §2.1); false when the packet is too large or its length too long.
-func (c *boundedConn) next(b byte) bool {
-	if !c.inLength {
-		c.inLength, c.digits, c.length = true, 0, 0
-		return true
-	}
-	c.length |= int(b&0x7f) << (7 * c.digits)
-	c.digits++
-	if b&0x80 != 0 {
-		return c.digits < 4
-	}
-	c.inLength, c.rest = false, c.length
-	return c.length <= c.packetLimit()
 }
 
 func (c *boundedConn) packetLimit() int {
@@ -97,9 +78,6 @@ func (c *boundedConn) Write(b []byte) (int, error) {
 }
 
 func isWholePacket(b []byte) bool {
-	if len(b) < 2 {
-		return false
-	}
-	length, digits := binary.Uvarint(b[1:])
-	return digits > 0 && uint64(len(b)-1-digits) >= length
+	total, known, _ := mqtt.PacketLength(b, 0)
+	return known && len(b) >= total
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
+	"github.com/turnout-mqtt/turnout/proxy/application/packet"
 )
 
 // Presence is what the gateways know of a device's connection.
@@ -121,27 +122,8 @@ func findSubscription(filters []string, topic string, mounted bool) (subscribed,
 // matches reports whether a topic filter covers a topic name (MQTT 5.0 §4.7). The filter may have the prefix of a
 // shared subscription (§4.8.2), or one of EMQX's own.
 func matches(filter, topic string) bool {
-	switch prefix, rest, _ := strings.Cut(filter, "/"); prefix {
-	case "$share":
-		_, filter, _ = strings.Cut(rest, "/")
-	case "$queue", "$exclusive":
+	if prefix, rest, _ := strings.Cut(filter, "/"); prefix == "$queue" || prefix == "$exclusive" {
 		filter = rest
 	}
-	if strings.HasPrefix(topic, "$") && !strings.HasPrefix(filter, "$") {
-		return false
-	}
-	for {
-		f, filters, more := strings.Cut(filter, "/")
-		if f == "#" {
-			return true
-		}
-		name, names, deeper := strings.Cut(topic, "/")
-		switch {
-		case f != "+" && f != name:
-			return false
-		case !more || !deeper:
-			return more == deeper || more && filters == "#"
-		}
-		filter, topic = filters, names
-	}
+	return packet.Matches(filter, topic)
 }

@@ -3,6 +3,8 @@ package mqtt
 import (
 	"strings"
 	"unicode/utf8"
+
+	"github.com/turnout-mqtt/turnout/proxy/internal/wire"
 )
 
 // AppendConnack appends the CONNACK that refuses a client of version v and
@@ -36,51 +38,29 @@ func appendCoded(dst []byte, t PacketType, head []byte, reasonString, serverRefe
 	if !sendable(reasonString) {
 		reasonString = ""
 	}
-	props, remaining := codedSize(head, reasonString, serverReference)
-	if tooLarge(remaining, maxPacket) {
-		reasonString = ""
-		props, remaining = codedSize(head, reasonString, serverReference)
-	}
-	if tooLarge(remaining, maxPacket) {
-		serverReference = ""
-		props, remaining = codedSize(head, reasonString, serverReference)
-	}
-	if tooLarge(remaining, maxPacket) {
-		return dst
-	}
-	dst = append(dst, byte(t)<<4)
-	dst = appendUvarint(dst, remaining)
-	dst = append(dst, head...)
-	dst = appendUvarint(dst, props)
-	dst = appendStringProperty(dst, propReasonString, reasonString)
-	return appendStringProperty(dst, propServerReference, serverReference)
-}
-
-func codedSize(head []byte, texts ...string) (props, remaining int) {
-	for _, s := range texts {
-		if s != "" {
-			props += 3 + len(s)
+	start := len(dst)
+	for _, texts := range [...][2]string{{reasonString, serverReference}, {"", serverReference}, {}} {
+		list := appendStringProperty(make([]byte, 0, 256), propReasonString, texts[0])
+		list = appendStringProperty(list, propServerReference, texts[1])
+		size := len(head) + wire.VarintSize(len(list)) + len(list)
+		if maxPacket == 0 || uint64(1+wire.VarintSize(size)+size) <= uint64(maxPacket) {
+			return wire.InsertHeader(wire.AppendList(append(dst, head...), true, list), start, t)
 		}
 	}
-	return props, len(head) + uvarintLen(props) + props
-}
-
-func tooLarge(remaining int, maxPacket uint32) bool {
-	return maxPacket > 0 && uint64(1+uvarintLen(remaining)+remaining) > uint64(maxPacket)
+	return dst
 }
 
 // sendable keeps text out of the packet that the client would have to treat as
 // malformed.
 func sendable(s string) bool {
-	return len(s) <= maxStringLen && utf8.ValidString(s) && strings.IndexByte(s, 0) < 0
+	return len(s) <= wire.MaxFieldBytes && utf8.ValidString(s) && strings.IndexByte(s, 0) < 0
 }
 
 func appendStringProperty(dst []byte, id byte, s string) []byte {
 	if s == "" {
 		return dst
 	}
-	dst = append(dst, id, byte(len(s)>>8), byte(len(s)))
-	return append(dst, s...)
+	return wire.AppendField(append(dst, id), s)
 }
 
 // Connack is what a broker answered. Its slices point into the packet that was
@@ -147,18 +127,17 @@ func ParseConnack(packet []byte, v Version) (Connack, error) {
 	case TypeOf(packet[0]) != CONNACK:
 		return c, newParseError(ReasonMalformed, 0, v, "packet is not a CONNACK")
 	}
-	_, n := uvarint(packet[1:])
-	in := cursor{rest: packet[1+n:]}
-	flags, _ := in.u8()
-	if c.Code, ok = in.u8(); !ok {
+	in := wire.SkipHeader(packet)
+	flags := in.TakeByte()
+	if c.Code = in.TakeByte(); in.Failed {
 		return c, newParseError(ReasonMalformed, 0, v, "CONNACK without a code")
 	}
 	c.SessionPresent = v != V31 && flags&1 != 0
-	if v == V5 && len(in.rest) == 0 {
+	if v == V5 && len(in.Rest) == 0 {
 		c.Version = V311
 	}
 	if c.Version != V5 {
-		if len(in.rest) > 0 {
+		if len(in.Rest) > 0 {
 			return c, newParseError(ReasonMalformed, 0, v, "CONNACK has bytes behind its code")
 		}
 		return c, nil
@@ -169,34 +148,34 @@ func ParseConnack(packet []byte, v Version) (Connack, error) {
 	return c, nil
 }
 
-func (c *Connack) properties(in *cursor) bool {
-	list, _, ok := in.propertyList()
-	if !ok || len(in.rest) > 0 {
+func (c *Connack) properties(in *wire.Cursor) bool {
+	list := in.TakeList(true)
+	if in.Failed || len(in.Rest) > 0 {
 		return false
 	}
 	c.Properties = list
-	for in := (cursor{rest: list}); len(in.rest) > 0; {
-		prop, ok := in.nextProperty()
-		if !ok {
+	for in := (wire.Cursor{Rest: list}); len(in.Rest) > 0; {
+		prop := in.TakeProperty()
+		if in.Failed {
 			return false
 		}
-		switch prop.id {
+		switch prop.ID {
 		case propSessionExpiry:
-			c.HasSessionExpiry, c.SessionExpiry = true, prop.num
+			c.HasSessionExpiry, c.SessionExpiry = true, prop.Number
 		case propServerKeepAlive:
-			c.HasServerKeepAlive, c.ServerKeepAlive = true, uint16(prop.num)
+			c.HasServerKeepAlive, c.ServerKeepAlive = true, uint16(prop.Number)
 		case propReceiveMaximum:
-			c.ReceiveMaximum = uint16(prop.num)
+			c.ReceiveMaximum = uint16(prop.Number)
 		case propMaximumPacketSize:
-			c.MaximumPacketSize = prop.num
+			c.MaximumPacketSize = prop.Number
 		case propTopicAliasMaximum:
-			c.TopicAliasMaximum = uint16(prop.num)
+			c.TopicAliasMaximum = uint16(prop.Number)
 		case propAssignedClientID:
-			c.AssignedClientID = prop.text
+			c.AssignedClientID = prop.Text
 		case propReasonString:
-			c.ReasonString = prop.text
+			c.ReasonString = prop.Text
 		case propServerReference:
-			c.ServerReference = prop.text
+			c.ServerReference = prop.Text
 		}
 	}
 	return true

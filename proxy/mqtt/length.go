@@ -1,6 +1,10 @@
 package mqtt
 
-import "bytes"
+import (
+	"bytes"
+
+	"github.com/turnout-mqtt/turnout/proxy/internal/wire"
+)
 
 // The two protocol names, each with its length in front (3.1.1 §3.1.2.1).
 const (
@@ -21,7 +25,7 @@ func ConnectLength(buf []byte, limit int) (total int, err error) {
 	if TypeOf(buf[0]) != CONNECT || buf[0] == tlsHandshake {
 		return 0, newParseError(ReasonNotMQTT, 0, 0, foreignProtocol(buf[0]))
 	}
-	value, n := uvarint(buf[1:])
+	value, n := wire.ReadVarint(buf[1:])
 	switch {
 	case n < 0:
 		return 0, newParseError(ReasonBadLength, 0, 0, "remaining length has a fifth byte")
@@ -72,7 +76,7 @@ func PacketLength(buf []byte, limit int) (total int, ok bool, err error) {
 	if TypeOf(buf[0]) == 0 {
 		return 0, false, newParseError(ReasonMalformed, 0, 0, "packet type 0")
 	}
-	value, n := uvarint(buf[1:])
+	value, n := wire.ReadVarint(buf[1:])
 	switch {
 	case n < 0:
 		return 0, false, newParseError(ReasonBadLength, 0, 0, "remaining length has a fifth byte")

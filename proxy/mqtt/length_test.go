@@ -2,37 +2,6 @@ package mqtt
 
 import "testing"
 
-func TestVariableByteInteger(t *testing.T) {
-	for _, c := range []struct {
-		value   int
-		encoded string
-	}{
-		{0, "\x00"}, {127, "\x7F"}, {128, "\x80\x01"}, {16383, "\xFF\x7F"}, {16384, "\x80\x80\x01"},
-		{2097151, "\xFF\xFF\x7F"}, {2097152, "\x80\x80\x80\x01"}, {268435455, "\xFF\xFF\xFF\x7F"},
-	} {
-		if got := appendUvarint(nil, c.value); string(got) != c.encoded || uvarintLen(c.value) != len(got) {
-			t.Errorf("%d is written % X (%d), want % X", c.value, got, uvarintLen(c.value), c.encoded)
-		}
-		for cut := range len(c.encoded) {
-			if _, n := uvarint([]byte(c.encoded[:cut])); n != 0 {
-				t.Errorf("% X read as complete", c.encoded[:cut])
-			}
-		}
-		value, n := uvarint([]byte(c.encoded + "\xFF"))
-		if value != c.value || n != len(c.encoded) || overlong([]byte(c.encoded), n) {
-			t.Errorf("% X read as %d in %d bytes", c.encoded, value, n)
-		}
-	}
-	for _, encoded := range []string{"\xFF\xFF\xFF\xFF", "\x80\x80\x80\x80\x01", "\x80\x80\x80\x80"} {
-		if _, n := uvarint([]byte(encoded)); n != -1 {
-			t.Errorf("% X: n = %d, want -1", encoded, n)
-		}
-	}
-	if value, n := uvarint([]byte("\x80\x00")); value != 0 || n != 2 || !overlong([]byte("\x80\x00"), n) {
-		t.Error("80 00 is not read as an over-long 0")
-	}
-}
-
 func TestConnectLength(t *testing.T) {
 	for _, c := range []struct {
 		name, in string

@@ -3,6 +3,8 @@ package mqtt
 import (
 	"bytes"
 	"unicode/utf8"
+
+	"github.com/turnout-mqtt/turnout/proxy/internal/wire"
 )
 
 // maxIDChars31 is the longest client identifier of MQTT 3.1, in characters.
@@ -21,8 +23,8 @@ func ParseConnect(packet []byte, strict bool) (Connect, error) {
 	if total == 0 || total != len(packet) {
 		return Connect{}, newParseError(ReasonBadLength, 0, 0, "packet differs from its announced length")
 	}
-	_, n := uvarint(packet[1:])
-	p := connectParser{cursor: cursor{rest: packet[1+n:]}, strict: strict}
+	_, n := wire.ReadVarint(packet[1:])
+	p := connectParser{Cursor: wire.Cursor{Rest: packet[1+n:]}, strict: strict}
 	p.c.ReceiveMaximum = 65535
 	p.c.RequestProblemInfo = true
 	if err := p.variableHeader(packet[:1+n]); err != nil {
@@ -37,7 +39,7 @@ func ParseConnect(packet []byte, strict bool) (Connect, error) {
 // connectParser walks through one packet. Its methods return *ParseError, nil
 // when all is well; an error interface is made of it in ParseConnect only.
 type connectParser struct {
-	cursor
+	wire.Cursor
 	c      Connect
 	flags  byte
 	strict bool
@@ -68,11 +70,10 @@ func (p *connectParser) variableHeader(fixed []byte) *ParseError {
 	if p.strict && v != V31 && fixed[0] != byte(CONNECT)<<4 {
 		return p.malformed("flags in the fixed header")
 	}
-	if p.strict && v == V5 && overlong(fixed[1:], len(fixed)-1) {
+	if p.strict && v == V5 && wire.IsOverlong(fixed[1:]) {
 		return p.fail(ReasonBadLength, RefuseMalformed, "remaining length takes more bytes than it needs")
 	}
-	var ok bool
-	if p.flags, ok = p.u8(); !ok {
+	if p.flags = p.TakeByte(); p.Failed {
 		return p.malformed("no connect flags")
 	}
 	if p.strict {
@@ -81,7 +82,7 @@ func (p *connectParser) variableHeader(fixed []byte) *ParseError {
 		}
 	}
 	p.c.CleanStart = p.flags&flagCleanStart != 0
-	if p.c.KeepAlive, ok = p.u16(); !ok {
+	if p.c.KeepAlive = p.TakeUint16(); p.Failed {
 		return p.malformed("no keep alive")
 	}
 	if v == V5 {
@@ -94,17 +95,17 @@ func (p *connectParser) variableHeader(fixed []byte) *ParseError {
 // this name, is answered like an unknown one: 3.1.1 wants 0x01 ([MQTT-3.1.2-2]),
 // and a Mosquitto bridge then tries again without the bridge bit.
 func (p *connectParser) nameAndLevel() *ParseError {
-	is31 := bytes.HasPrefix(p.rest, []byte(nameMQIsdp))
+	is31 := bytes.HasPrefix(p.Rest, []byte(nameMQIsdp))
 	switch {
 	case is31:
-		p.rest = p.rest[len(nameMQIsdp):]
-	case bytes.HasPrefix(p.rest, []byte(nameMQTT)):
-		p.rest = p.rest[len(nameMQTT):]
+		p.Rest = p.Rest[len(nameMQIsdp):]
+	case bytes.HasPrefix(p.Rest, []byte(nameMQTT)):
+		p.Rest = p.Rest[len(nameMQTT):]
 	default:
 		return p.fail(ReasonBadProtocolName, 0, "protocol name is neither MQTT nor MQIsdp")
 	}
-	level, ok := p.u8()
-	if !ok {
+	level := p.TakeByte()
+	if p.Failed {
 		return p.fail(ReasonMalformed, 0, "no protocol level")
 	}
 	v := Version(level &^ bridgeBit)
@@ -139,8 +140,7 @@ func (p *connectParser) checkFlags() *ParseError {
 
 // payload reads the fields in their fixed order (3.1.1 §3.1.3).
 func (p *connectParser) payload() *ParseError {
-	var ok bool
-	if p.c.ClientID, ok = p.field(); !ok {
+	if p.c.ClientID = p.TakeField(); p.Failed {
 		return p.malformed("client identifier runs past the packet")
 	}
 	if err := p.checkClientID(); err != nil {
@@ -154,7 +154,7 @@ func (p *connectParser) payload() *ParseError {
 	// In 3.1 the Remaining Length wins over the flags: a field that is not there
 	// is no error.
 	if p.flags&flagUsername != 0 && !p.endsEarly() {
-		if p.c.Username, ok = p.field(); !ok {
+		if p.c.Username = p.TakeField(); p.Failed {
 			return p.malformed("user name runs past the packet")
 		}
 		if p.strict && !ValidText(p.c.Username) {
@@ -163,7 +163,7 @@ func (p *connectParser) payload() *ParseError {
 		p.c.HasUsername = true
 	}
 	if p.flags&flagPassword != 0 && !p.endsEarly() {
-		if p.c.Password, ok = p.field(); !ok {
+		if p.c.Password = p.TakeField(); p.Failed {
 			return p.malformed("password runs past the packet")
 		}
 		if p.strict && p.c.Version == V31 && !ValidText(p.c.Password) {
@@ -171,13 +171,13 @@ func (p *connectParser) payload() *ParseError {
 		}
 		p.c.HasPassword = true
 	}
-	if len(p.rest) > 0 {
+	if len(p.Rest) > 0 {
 		return p.malformed("bytes behind the last field")
 	}
 	return nil
 }
 
-func (p *connectParser) endsEarly() bool { return p.c.Version == V31 && len(p.rest) == 0 }
+func (p *connectParser) endsEarly() bool { return p.c.Version == V31 && len(p.Rest) == 0 }
 
 func (p *connectParser) checkClientID() *ParseError {
 	if !p.strict {
@@ -205,11 +205,10 @@ func (p *connectParser) will() *ParseError {
 			return err
 		}
 	}
-	var ok bool
-	if w.Topic, ok = p.field(); !ok {
+	if w.Topic = p.TakeField(); p.Failed {
 		return p.malformed("will topic runs past the packet")
 	}
-	if w.Payload, ok = p.field(); !ok {
+	if w.Payload = p.TakeField(); p.Failed {
 		return p.malformed("will payload runs past the packet")
 	}
 	if !p.strict {
@@ -218,17 +217,12 @@ func (p *connectParser) will() *ParseError {
 	switch {
 	case !ValidText(w.Topic):
 		return p.fail(ReasonBadUTF8, RefuseMalformed, "will topic is not UTF-8 text")
-	case !validTopicName(w.Topic):
+	case !wire.IsTopicName(w.Topic):
 		return p.fail(ReasonProtocolError, RefuseWillTopic, "will topic is empty or has a wildcard")
 	case p.c.Version == V31 && !ValidText(w.Payload):
 		return p.fail(ReasonBadUTF8, RefuseMalformed, "will payload is not UTF-8 text")
 	}
 	return nil
-}
-
-// validTopicName is 3.1.1 §4.7: at least one character, no wildcards.
-func validTopicName(topic []byte) bool {
-	return len(topic) > 0 && bytes.IndexByte(topic, '#') < 0 && bytes.IndexByte(topic, '+') < 0
 }
 
 // connectProperties reads 5.0 §3.1.2.11. Of a property that stands twice the
@@ -241,28 +235,28 @@ func (p *connectParser) connectProperties() *ParseError {
 	c := &p.c
 	c.Properties = list
 	var seen uint64
-	for in := (cursor{rest: list}); len(in.rest) > 0; {
+	for in := (wire.Cursor{Rest: list}); len(in.Rest) > 0; {
 		prop, err := p.takeProperty(&in, &seen, connectProperties)
 		if err != nil {
 			return err
 		}
-		switch prop.id {
+		switch prop.ID {
 		case propSessionExpiry:
-			c.SessionExpiry = prop.num
+			c.SessionExpiry = prop.Number
 		case propReceiveMaximum:
-			c.ReceiveMaximum = uint16(prop.num)
+			c.ReceiveMaximum = uint16(prop.Number)
 		case propMaximumPacketSize:
-			c.MaximumPacketSize = prop.num
+			c.MaximumPacketSize = prop.Number
 		case propTopicAliasMaximum:
-			c.TopicAliasMaximum = uint16(prop.num)
+			c.TopicAliasMaximum = uint16(prop.Number)
 		case propRequestResponse:
-			c.RequestResponseInfo = prop.num != 0
+			c.RequestResponseInfo = prop.Number != 0
 		case propRequestProblem:
-			c.RequestProblemInfo = prop.num != 0
+			c.RequestProblemInfo = prop.Number != 0
 		case propAuthMethod:
-			c.HasAuthMethod, c.AuthMethod = true, prop.text
+			c.HasAuthMethod, c.AuthMethod = true, prop.Text
 		case propAuthData:
-			c.AuthData = prop.text
+			c.AuthData = prop.Text
 		}
 	}
 	if p.strict && seen&(1<<propAuthData) != 0 && !c.HasAuthMethod {
@@ -279,24 +273,25 @@ func (p *connectParser) willProperties() *ParseError {
 	}
 	p.c.Will.Properties = list
 	var seen uint64
-	for in := (cursor{rest: list}); len(in.rest) > 0; {
+	for in := (wire.Cursor{Rest: list}); len(in.Rest) > 0; {
 		prop, err := p.takeProperty(&in, &seen, willProperties)
 		if err != nil {
 			return err
 		}
-		if prop.id == propWillDelay {
-			p.c.Will.DelayInterval = prop.num
+		if prop.ID == propWillDelay {
+			p.c.Will.DelayInterval = prop.Number
 		}
 	}
 	return nil
 }
 
 func (p *connectParser) takeList() (Properties, *ParseError) {
-	list, minimal, ok := p.propertyList()
-	if !ok {
+	from := p.Rest
+	list := p.TakeList(true)
+	if p.Failed {
 		return nil, p.malformed("property list runs past the packet")
 	}
-	if p.strict && !minimal {
+	if p.strict && wire.IsOverlong(from[:len(from)-len(p.Rest)-len(list)]) {
 		return nil, p.malformed("property length takes more bytes than it needs")
 	}
 	return list, nil
@@ -304,17 +299,17 @@ func (p *connectParser) takeList() (Properties, *ParseError) {
 
 // takeProperty reads one property of a list; with strict it also holds it
 // against allowed, and against those seen before.
-func (p *connectParser) takeProperty(in *cursor, seen *uint64, allowed uint64) (property, *ParseError) {
-	prop, ok := in.nextProperty()
-	if !ok {
+func (p *connectParser) takeProperty(in *wire.Cursor, seen *uint64, allowed uint64) (wire.Property, *ParseError) {
+	prop := in.TakeProperty()
+	if in.Failed {
 		return prop, p.malformed("property is unknown or runs past its list")
 	}
-	bit := uint64(1) << prop.id
+	bit := uint64(1) << prop.ID
 	if p.strict {
 		if allowed&bit == 0 {
 			return prop, p.malformed("property of another packet")
 		}
-		if *seen&bit != 0 && prop.id != propUser {
+		if *seen&bit != 0 && prop.ID != propUser {
 			return prop, p.protocolError("property stands twice")
 		}
 		if err := p.checkProperty(prop); err != nil {
@@ -325,15 +320,15 @@ func (p *connectParser) takeProperty(in *cursor, seen *uint64, allowed uint64) (
 	return prop, nil
 }
 
-func (p *connectParser) checkProperty(prop property) *ParseError {
+func (p *connectParser) checkProperty(prop wire.Property) *ParseError {
 	switch {
-	case prop.kind == kindByte && prop.num > 1:
+	case prop.Kind == wire.KindByte && prop.Number > 1:
 		return p.protocolError("property must be 0 or 1")
-	case (prop.id == propReceiveMaximum || prop.id == propMaximumPacketSize) && prop.num == 0:
+	case (prop.ID == propReceiveMaximum || prop.ID == propMaximumPacketSize) && prop.Number == 0:
 		return p.protocolError("property must not be 0")
-	case (prop.kind == kindString || prop.kind == kindPair) && !(ValidText(prop.text) && ValidText(prop.value)):
+	case (prop.Kind == wire.KindString || prop.Kind == wire.KindPair) && !(ValidText(prop.Text) && ValidText(prop.Value)):
 		return p.fail(ReasonBadUTF8, RefuseMalformed, "property is not UTF-8 text")
-	case prop.id == propResponseTopic && !validTopicName(prop.text):
+	case prop.ID == propResponseTopic && !wire.IsTopicName(prop.Text):
 		return p.protocolError("response topic is empty or has a wildcard")
 	}
 	return nil

@@ -1,8 +1,9 @@
 package mqtt
 
 import (
-	"encoding/binary"
 	"iter"
+
+	"github.com/turnout-mqtt/turnout/proxy/internal/wire"
 )
 
 // Property identifiers of MQTT 5.0 (§2.2.2.2) that this package names.
@@ -34,103 +35,6 @@ const (
 		1<<propWillDelay | 1<<propUser
 )
 
-type propertyKind uint8
-
-const (
-	kindUnknown propertyKind = iota
-	kindByte
-	kindU16
-	kindU32
-	kindVarint
-	kindString
-	kindBinary
-	kindPair
-)
-
-// kindOf is the width table of 5.0 §2.2.2.2.
-func kindOf(id byte) propertyKind {
-	switch id {
-	case 0x01, 0x17, 0x19, 0x24, 0x25, 0x28, 0x29, 0x2A:
-		return kindByte
-	case 0x13, 0x21, 0x22, 0x23:
-		return kindU16
-	case 0x02, 0x11, 0x18, 0x27:
-		return kindU32
-	case 0x0B:
-		return kindVarint
-	case 0x03, 0x08, 0x12, 0x15, 0x1A, 0x1C, 0x1F:
-		return kindString
-	case 0x09, 0x16:
-		return kindBinary
-	case 0x26:
-		return kindPair
-	}
-	return kindUnknown
-}
-
-// property is one entry of a list: num for numbers, text for strings and
-// binary data, and text with value for a user property.
-type property struct {
-	id    byte
-	kind  propertyKind
-	num   uint32
-	text  []byte
-	value []byte
-}
-
-// nextProperty takes one property. It fails on an unknown identifier, whose
-// width nobody knows, and on a value that runs past the list. Identifiers are
-// variable byte integers, but all that exist take one byte.
-func (c *cursor) nextProperty() (p property, ok bool) {
-	if p.id, ok = c.u8(); !ok {
-		return p, false
-	}
-	p.kind = kindOf(p.id)
-	switch p.kind {
-	case kindByte:
-		var b byte
-		b, ok = c.u8()
-		p.num = uint32(b)
-	case kindU16:
-		var v uint16
-		v, ok = c.u16()
-		p.num = uint32(v)
-	case kindU32:
-		var b []byte
-		if b, ok = c.bytes(4); ok {
-			p.num = binary.BigEndian.Uint32(b)
-		}
-	case kindVarint:
-		value, n := uvarint(c.rest)
-		if ok = n > 0; ok {
-			p.num = uint32(value)
-			c.rest = c.rest[n:]
-		}
-	case kindString, kindBinary:
-		p.text, ok = c.field()
-	case kindPair:
-		if p.text, ok = c.field(); ok {
-			p.value, ok = c.field()
-		}
-	default:
-		ok = false
-	}
-	return p, ok
-}
-
-// propertyList takes the length and the bytes of a list. minimal is false when
-// the length was written with more bytes than it needs.
-func (c *cursor) propertyList() (list []byte, minimal, ok bool) {
-	size, n := uvarint(c.rest)
-	if n <= 0 || n+size > len(c.rest) {
-		return nil, false, false
-	}
-	minimal = !overlong(c.rest, n)
-	c.rest = c.rest[n:]
-	list, ok = c.bytes(size)
-	return list, minimal, ok
-}
-
 // Properties is the property list of a 5.0 packet as it stood there, without
 // its length.
 type Properties []byte
@@ -139,13 +43,8 @@ type Properties []byte
 // the first entry that cannot be read.
 func (p Properties) User() iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
-		c := cursor{rest: p}
-		for len(c.rest) > 0 {
-			entry, ok := c.nextProperty()
-			if !ok {
-				return
-			}
-			if entry.id == propUser && !yield(entry.text, entry.value) {
+		for c := (wire.Cursor{Rest: p}); len(c.Rest) > 0; {
+			if entry := c.TakeProperty(); c.Failed || entry.ID == propUser && !yield(entry.Text, entry.Value) {
 				return
 			}
 		}

@@ -52,7 +52,8 @@ func (e *ParseError) AppendReply(dst []byte) []byte {
 }
 
 func newParseError(reason Reason, refusal Refusal, v Version, detail string) *ParseError {
-	e := &ParseError{Reason: reason, Refusal: refusal, Version: v, Detail: detail}
-	e.Code, e.ReplyFor3x = refusal.codes()
-	return e
+	form := refusal.findForm()
+	return &ParseError{
+		Reason: reason, Refusal: refusal, Version: v, Detail: detail, Code: form.code, ReplyFor3x: form.code3x,
+	}
 }

@@ -39,57 +39,53 @@ func Refusals() []Refusal {
 	return all
 }
 
-// String gives a metric label such as "server_unavailable".
-func (r Refusal) String() string {
-	switch r {
-	case RefuseServerUnavailable:
-		return "server_unavailable"
-	case RefuseBusy:
-		return "busy"
-	case RefuseQuota:
-		return "quota"
-	case RefuseConnectRate:
-		return "connect_rate"
-	case RefuseUseAnotherServer:
-		return "use_another_server"
-	case RefuseServerMoved:
-		return "server_moved"
-	case RefuseDraining:
-		return "draining"
-	case RefuseNotAuthorized:
-		return "not_authorized"
-	case RefuseBadCredentials:
-		return "bad_credentials"
-	case RefuseBanned:
-		return "banned"
-	case RefuseClientID:
-		return "client_id_rejected"
-	case RefuseUnsupportedVersion:
-		return "unsupported_version"
-	case RefuseMalformed:
-		return "malformed"
-	case RefuseProtocolError:
-		return "protocol_error"
-	case RefuseTooLarge:
-		return "too_large"
-	case RefuseBadAuthMethod:
-		return "bad_auth_method"
-	case RefuseWillTopic:
-		return "will_topic"
-	}
-	return "none"
+// refusalForm is how a refusal appears in metrics, in 5.0 and in 3.x.
+type refusalForm struct {
+	label        string
+	code, code3x byte
 }
+
+var refusalForms = [refusalEnd]refusalForm{
+	0: {label: "none"},
+
+	RefuseServerUnavailable:  {"server_unavailable", CodeServerUnavailable, ReturnServerUnavailable},
+	RefuseBusy:               {"busy", CodeServerBusy, ReturnServerUnavailable},
+	RefuseQuota:              {"quota", CodeQuotaExceeded, ReturnServerUnavailable},
+	RefuseConnectRate:        {"connect_rate", CodeConnectionRateExceeded, ReturnServerUnavailable},
+	RefuseUseAnotherServer:   {"use_another_server", CodeUseAnotherServer, ReturnServerUnavailable},
+	RefuseServerMoved:        {"server_moved", CodeServerMoved, ReturnServerUnavailable},
+	RefuseDraining:           {"draining", CodeServerUnavailable, ReturnServerUnavailable},
+	RefuseNotAuthorized:      {"not_authorized", CodeNotAuthorized, ReturnNotAuthorized},
+	RefuseBadCredentials:     {"bad_credentials", CodeBadCredentials, ReturnBadCredentials},
+	RefuseBanned:             {"banned", CodeBanned, ReturnNotAuthorized},
+	RefuseClientID:           {"client_id_rejected", CodeClientIDNotValid, ReturnIdentifierRejected},
+	RefuseUnsupportedVersion: {"unsupported_version", CodeUnsupportedVersion, ReturnUnacceptableVersion},
+	RefuseMalformed:          {"malformed", CodeMalformedPacket, 0},
+	RefuseProtocolError:      {"protocol_error", CodeProtocolError, 0},
+	RefuseTooLarge:           {"too_large", CodePacketTooLarge, 0},
+	RefuseBadAuthMethod:      {"bad_auth_method", CodeBadAuthMethod, 0},
+	RefuseWillTopic:          {"will_topic", CodeTopicNameInvalid, 0},
+}
+
+func (r Refusal) findForm() *refusalForm {
+	if r >= refusalEnd {
+		r = 0
+	}
+	return &refusalForms[r]
+}
+
+// String gives a metric label such as "server_unavailable".
+func (r Refusal) String() string { return r.findForm().label }
 
 // Code is what a CONNACK to a client of version v carries; 0 means that nothing
 // is sent and the connection is closed. For an unknown version only
 // [RefuseUnsupportedVersion] has a code.
 func (r Refusal) Code(v Version) byte {
-	code, code3x := r.codes()
 	switch {
 	case v == V5:
-		return code
+		return r.findForm().code
 	case v == V31, v == V311, r == RefuseUnsupportedVersion:
-		return code3x
+		return r.findForm().code3x
 	}
 	return 0
 }
@@ -102,44 +98,6 @@ func (r Refusal) Transient() bool {
 		return true
 	}
 	return false
-}
-
-func (r Refusal) codes() (code, code3x byte) {
-	switch r {
-	case RefuseServerUnavailable, RefuseDraining:
-		return CodeServerUnavailable, ReturnServerUnavailable
-	case RefuseBusy:
-		return CodeServerBusy, ReturnServerUnavailable
-	case RefuseQuota:
-		return CodeQuotaExceeded, ReturnServerUnavailable
-	case RefuseConnectRate:
-		return CodeConnectionRateExceeded, ReturnServerUnavailable
-	case RefuseUseAnotherServer:
-		return CodeUseAnotherServer, ReturnServerUnavailable
-	case RefuseServerMoved:
-		return CodeServerMoved, ReturnServerUnavailable
-	case RefuseNotAuthorized:
-		return CodeNotAuthorized, ReturnNotAuthorized
-	case RefuseBadCredentials:
-		return CodeBadCredentials, ReturnBadCredentials
-	case RefuseBanned:
-		return CodeBanned, ReturnNotAuthorized
-	case RefuseClientID:
-		return CodeClientIDNotValid, ReturnIdentifierRejected
-	case RefuseUnsupportedVersion:
-		return CodeUnsupportedVersion, ReturnUnacceptableVersion
-	case RefuseMalformed:
-		return CodeMalformedPacket, 0
-	case RefuseProtocolError:
-		return CodeProtocolError, 0
-	case RefuseTooLarge:
-		return CodePacketTooLarge, 0
-	case RefuseBadAuthMethod:
-		return CodeBadAuthMethod, 0
-	case RefuseWillTopic:
-		return CodeTopicNameInvalid, 0
-	}
-	return 0, 0
 }
 
 // Reason codes of MQTT 5.0 (§2.4) that a gateway sends or looks for.

@@ -1,6 +1,10 @@
 package mqtt
 
-import "bytes"
+import (
+	"bytes"
+
+	"github.com/turnout-mqtt/turnout/proxy/internal/wire"
+)
 
 // vector is a CONNECT, byte by byte, with what it means.
 type vector struct {
@@ -247,7 +251,7 @@ func vectors() []vector {
 // packet builds any packet with a correct remaining length.
 func packet(first byte, body ...[]byte) []byte {
 	all := join(body...)
-	return append(appendUvarint([]byte{first}, len(all)), all...)
+	return append(wire.AppendVarint([]byte{first}, len(all)), all...)
 }
 
 func str(v string) []byte { return append(b(byte(len(v)>>8), byte(len(v))), v...) }
@@ -260,5 +264,5 @@ func connect(name string, level, flags byte, rest ...[]byte) []byte {
 // props builds a property list with its length.
 func props(entries ...[]byte) []byte {
 	all := join(entries...)
-	return append(appendUvarint(nil, len(all)), all...)
+	return append(wire.AppendVarint(nil, len(all)), all...)
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 
+	"github.com/turnout-mqtt/turnout/proxy/internal/wire"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
@@ -28,9 +29,9 @@ type Request struct {
 
 // ParseRequest parses a SUBSCRIBE or an UNSUBSCRIBE. It leaves [ValidFilter] to the caller.
 func ParseRequest(h Header, body []byte, v mqtt.Version) (Request, error) {
-	f := fields{rest: body}
-	r := Request{Type: h.Type(), ID: f.takeNumber(2)}
-	properties, err := DecodeProperties(f.takeList(v), r.Type)
+	c := wire.Cursor{Rest: body}
+	r := Request{Type: h.Type(), ID: c.TakeUint16()}
+	properties, err := DecodeProperties(c.TakeList(v == mqtt.V5), r.Type)
 	if err != nil {
 		return r, err
 	}
@@ -40,13 +41,13 @@ func ParseRequest(h Header, body []byte, v mqtt.Version) (Request, error) {
 		}
 		r.SubscriptionID = uint32(*id)
 	}
-	for len(f.rest) > 0 {
+	for len(c.Rest) > 0 {
 		if len(r.Filters) == maxRequestFilters {
 			return r, &Error{mqtt.CodeQuotaExceeded, "one packet has more than 65536 filters"}
 		}
-		text, options := f.takeText(), byte(0)
+		text, options := c.TakeField(), byte(0)
 		if r.Type == mqtt.SUBSCRIBE {
-			options = byte(f.takeNumber(1))
+			options = c.TakeByte()
 		}
 		filter, err := decodeFilter(text, options, v)
 		if err != nil {
@@ -54,7 +55,7 @@ func ParseRequest(h Header, body []byte, v mqtt.Version) (Request, error) {
 		}
 		r.Filters = append(r.Filters, filter)
 	}
-	if f.short || r.ID == 0 || len(r.Filters) == 0 {
+	if c.Failed || r.ID == 0 || len(r.Filters) == 0 {
 		return r, newMalformed(r.Type.String() + " is cut short, or lacks a packet identifier or a filter")
 	}
 	return r, nil
@@ -87,17 +88,17 @@ func (f Filter) encodeOptions(v mqtt.Version) byte {
 
 // Append appends the packet. In MQTT 3.1.1 only the QoS remains of the options.
 func (r Request) Append(dst []byte, v mqtt.Version) []byte {
-	var properties Properties
-	if r.SubscriptionID != 0 {
-		properties.SubscriptionIdentifier = new(int(r.SubscriptionID))
+	if r.Type != mqtt.SUBSCRIBE {
+		r.SubscriptionID = 0
 	}
-	body := appendList(binary.BigEndian.AppendUint16(nil, r.ID), v, properties.Pack(byte(r.Type)))
+	start := len(dst)
+	dst = wire.AppendRequestHead(dst, v == mqtt.V5, r.ID, r.SubscriptionID)
 	for _, f := range r.Filters {
-		if body = appendText(body, f.Text); r.Type == mqtt.SUBSCRIBE {
-			body = append(body, f.encodeOptions(v))
+		if dst = wire.AppendField(dst, f.Text); r.Type == mqtt.SUBSCRIBE {
+			dst = append(dst, f.encodeOptions(v))
 		}
 	}
-	return appendPacket(dst, r.Type, body)
+	return wire.InsertHeader(dst, start, r.Type)
 }
 
 // Ack is a PUBACK, PUBREC, PUBREL, PUBCOMP, SUBACK or UNSUBACK.
@@ -118,18 +119,18 @@ func (a Ack) Code() byte {
 
 // ParseAck parses an acknowledgement.
 func ParseAck(h Header, body []byte, v mqtt.Version) (Ack, error) {
-	f := fields{rest: body}
-	a := Ack{Type: h.Type(), ID: f.takeNumber(2)}
+	c := wire.Cursor{Rest: body}
+	a := Ack{Type: h.Type(), ID: c.TakeUint16()}
 	var list []byte
 	if a.Type == mqtt.SUBACK || a.Type == mqtt.UNSUBACK {
-		list = f.takeList(v)
-		a.Codes = f.takeBytes(len(f.rest))
-	} else if v == mqtt.V5 && len(f.rest) > 0 {
-		if a.Codes = f.takeBytes(1); len(f.rest) > 0 {
-			list = f.takeList(v)
+		list = c.TakeList(v == mqtt.V5)
+		a.Codes = c.TakeBytes(len(c.Rest))
+	} else if v == mqtt.V5 && len(c.Rest) > 0 {
+		if a.Codes = c.TakeBytes(1); len(c.Rest) > 0 {
+			list = c.TakeList(v == mqtt.V5)
 		}
 	}
-	if f.short || len(f.rest) > 0 || a.Type == mqtt.SUBACK && len(a.Codes) == 0 {
+	if c.Failed || len(c.Rest) > 0 || a.Type == mqtt.SUBACK && len(a.Codes) == 0 {
 		return a, newMalformed(a.Type.String() + " has the wrong length")
 	}
 	if len(list) == 0 {
@@ -146,19 +147,19 @@ func (a Ack) Append(dst []byte, v mqtt.Version) []byte {
 	if v != mqtt.V5 && a.Type != mqtt.SUBACK || !forFilters && a.Code() == mqtt.CodeSuccess {
 		return mqtt.AppendAck(dst, a.Type, a.ID)
 	}
-	body := binary.BigEndian.AppendUint16(nil, a.ID)
-	list := (&Properties{ReasonString: a.Reason}).Pack(byte(a.Type))
+	start, list := len(dst), (&Properties{ReasonString: a.Reason}).Pack(byte(a.Type))
+	dst = binary.BigEndian.AppendUint16(dst, a.ID)
 	if !forFilters {
-		return appendPacket(dst, a.Type, appendList(append(body, a.Code()), v, list))
+		return wire.InsertHeader(wire.AppendList(append(dst, a.Code()), true, list), start, a.Type)
 	}
-	body = appendList(body, v, list)
+	dst = wire.AppendList(dst, v == mqtt.V5, list)
 	for _, code := range a.Codes {
 		if v != mqtt.V5 {
 			code = min(code, mqtt.CodeUnspecifiedError)
 		}
-		body = append(body, code)
+		dst = append(dst, code)
 	}
-	return appendPacket(dst, a.Type, body)
+	return wire.InsertHeader(dst, start, a.Type)
 }
 
 // Disconnect is a DISCONNECT (§3.14).
@@ -169,14 +170,14 @@ type Disconnect struct {
 
 // ParseDisconnect parses the body of a DISCONNECT.
 func ParseDisconnect(body []byte, v mqtt.Version) (d Disconnect, err error) {
-	f := fields{rest: body}
+	c := wire.Cursor{Rest: body}
 	var list []byte
 	if v == mqtt.V5 && len(body) > 0 {
-		if d.Code = byte(f.takeNumber(1)); len(f.rest) > 0 {
-			list = f.takeList(v)
+		if d.Code = c.TakeByte(); len(c.Rest) > 0 {
+			list = c.TakeList(v == mqtt.V5)
 		}
 	}
-	if f.short || len(f.rest) > 0 {
+	if c.Failed || len(c.Rest) > 0 {
 		return d, newMalformed("DISCONNECT has the wrong length")
 	}
 	properties, err := DecodeProperties(list, mqtt.DISCONNECT)
@@ -188,19 +189,20 @@ func ParseDisconnect(body []byte, v mqtt.Version) (d Disconnect, err error) {
 func (d Disconnect) Append(dst []byte, v mqtt.Version) []byte {
 	if v == mqtt.V5 {
 		list := (&Properties{SessionExpiryInterval: d.SessionExpiry}).Pack(byte(mqtt.DISCONNECT))
-		return appendPacket(dst, mqtt.DISCONNECT, appendList([]byte{d.Code}, v, list))
+		return wire.InsertHeader(wire.AppendList(append(dst, d.Code), true, list), len(dst), mqtt.DISCONNECT)
 	}
 	if d.Code != mqtt.CodeSuccess {
 		return dst
 	}
-	return appendPacket(dst, mqtt.DISCONNECT, nil)
+	return append(dst, mqtt.ClientDisconnect(v)...)
 }
 
 // AppendAcceptance appends a successful CONNACK (§3.2).
 func AppendAcceptance(dst []byte, v mqtt.Version, sessionPresent bool, p *Properties) []byte {
-	body := []byte{0, mqtt.CodeSuccess}
+	start, flags := len(dst), byte(0)
 	if sessionPresent && v != mqtt.V31 {
-		body[0] = 1
+		flags = 1
 	}
-	return appendPacket(dst, mqtt.CONNACK, appendList(body, v, p.Pack(byte(mqtt.CONNACK))))
+	dst = wire.AppendList(append(dst, flags, mqtt.CodeSuccess), v == mqtt.V5, p.Pack(byte(mqtt.CONNACK)))
+	return wire.InsertHeader(dst, start, mqtt.CONNACK)
 }

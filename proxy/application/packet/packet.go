@@ -1,6 +1,6 @@
 // Package packet reads and writes the packets that follow a CONNECT, in MQTT 3.1.1 and 5.
 //
-// Eclipse Paho decodes and encodes property lists. This package adds the few fields around them, because Paho has
+// Eclipse Paho decodes and encodes property lists. The fields around them come from package wire, because Paho has
 // unrelated packet types for the two versions, and its PUBLISH keeps only one subscription identifier. A PUBLISH is
 // relayed: its topic, properties and payload stay the bytes that arrived. Section numbers are those of MQTT 5.
 package packet
@@ -8,11 +8,11 @@ package packet
 import (
 	"bufio"
 	"bytes"
-	"encoding/binary"
 	"io"
 
 	"github.com/eclipse/paho.golang/packets"
 
+	"github.com/turnout-mqtt/turnout/proxy/internal/wire"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
@@ -52,25 +52,26 @@ type Header struct {
 func (h Header) Type() mqtt.PacketType { return mqtt.TypeOf(h.First) }
 
 // Size returns the length of the whole packet.
-func (h Header) Size() int { return 1 + countVarintBytes(h.Length) + h.Length }
+func (h Header) Size() int { return 1 + wire.VarintSize(h.Length) + h.Length }
 
 // Append appends the header.
-func (h Header) Append(dst []byte) []byte {
-	return binary.AppendUvarint(append(dst, h.First), uint64(h.Length))
-}
+func (h Header) Append(dst []byte) []byte { return wire.AppendVarint(append(dst, h.First), h.Length) }
 
 // ReadHeader reads a fixed header and checks its flags. The caller checks Size before it reads the body.
 func ReadHeader(r *bufio.Reader) (h Header, err error) {
 	if h.First, err = r.ReadByte(); err != nil {
 		return h, err
 	}
-	if h.Type() != mqtt.PUBLISH && h.First != makeFirstByte(h.Type()) {
+	if h.Type() != mqtt.PUBLISH && h.First != wire.MakeFirstByte(h.Type()) {
 		return h, newMalformed("reserved flags of the fixed header are wrong")
 	}
-	for shift := 0; shift < 28; shift += 7 {
-		b, err := r.ReadByte()
-		if h.Length |= int(b&0x7f) << shift; err != nil || b < 0x80 {
+	var length [4]byte
+	for i := range length {
+		if length[i], err = r.ReadByte(); err != nil {
 			return h, err
+		}
+		if value, n := wire.ReadVarint(length[:i+1]); n > 0 {
+			return Header{h.First, value}, nil
 		}
 	}
 	return h, newMalformed("the remaining length has a fifth byte")
@@ -83,36 +84,6 @@ func ReadBody(r *bufio.Reader, h Header) ([]byte, error) {
 	return body, err
 }
 
-func makeFirstByte(t mqtt.PacketType) byte {
-	if t == mqtt.PUBREL || t == mqtt.SUBSCRIBE || t == mqtt.UNSUBSCRIBE {
-		return byte(t)<<4 | 2
-	}
-	return byte(t) << 4
-}
-
-func countVarintBytes(n int) (size int) {
-	for size = 1; n >= 0x80; n >>= 7 {
-		size++
-	}
-	return size
-}
-
-func appendPacket(dst []byte, t mqtt.PacketType, body []byte) []byte {
-	return append(Header{makeFirstByte(t), len(body)}.Append(dst), body...)
-}
-
-func appendText[T string | []byte](dst []byte, text T) []byte {
-	return append(binary.BigEndian.AppendUint16(dst, uint16(len(text))), text...)
-}
-
-// appendList appends a property list with its length, if the version has properties.
-func appendList(dst []byte, v mqtt.Version, list []byte) []byte {
-	if v != mqtt.V5 {
-		return dst
-	}
-	return append(binary.AppendUvarint(dst, uint64(len(list))), list...)
-}
-
 // maxListBytes bounds a property list, which takes up to seven times the memory when decoded.
 const maxListBytes = 256 << 10
 
@@ -121,46 +92,8 @@ func DecodeProperties(list []byte, t mqtt.PacketType) (p Properties, err error) 
 	if len(list) > maxListBytes {
 		return p, &Error{mqtt.CodePacketTooLarge, "the properties are longer than 256 KiB"}
 	}
-	if len(list) > 0 && p.Unpack(bytes.NewBuffer(appendList(nil, mqtt.V5, list)), byte(t)) != nil {
+	if len(list) > 0 && p.Unpack(bytes.NewBuffer(wire.AppendList(nil, true, list)), byte(t)) != nil {
 		return Properties{}, newMalformed("the properties of " + t.String() + " are malformed")
 	}
 	return p, nil
-}
-
-// fields takes a body apart. After a read past the end, short is set and all reads return nothing.
-type fields struct {
-	rest  []byte
-	short bool
-}
-
-func (f *fields) takeBytes(n int) (b []byte) {
-	if n > len(f.rest) {
-		f.rest, f.short = nil, true
-		return nil
-	}
-	b, f.rest = f.rest[:n:n], f.rest[n:]
-	return b
-}
-
-// takeNumber takes a big-endian number of one or two bytes.
-func (f *fields) takeNumber(size int) (n uint16) {
-	for _, b := range f.takeBytes(size) {
-		n = n<<8 | uint16(b)
-	}
-	return n
-}
-
-func (f *fields) takeText() []byte { return f.takeBytes(int(f.takeNumber(2))) }
-
-func (f *fields) takeList(v mqtt.Version) []byte {
-	if v != mqtt.V5 {
-		return nil
-	}
-	length, n := binary.Uvarint(f.rest[:min(4, len(f.rest))])
-	if n <= 0 {
-		f.rest, f.short = nil, true
-		return nil
-	}
-	f.rest = f.rest[n:]
-	return f.takeBytes(int(length))
 }

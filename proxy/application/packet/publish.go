@@ -1,11 +1,9 @@
 package packet
 
 import (
-	"encoding/binary"
 	"slices"
 
-	"github.com/eclipse/paho.golang/packets"
-
+	"github.com/turnout-mqtt/turnout/proxy/internal/wire"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
@@ -20,15 +18,10 @@ type Publish struct {
 
 // ParsePublish finds the fields of a PUBLISH. See also [Publish.Validate].
 func ParsePublish(h Header, body []byte, v mqtt.Version) (Publish, error) {
-	f := fields{rest: body}
-	p := Publish{QoS: h.First >> 1 & 3, Retain: h.First&1 != 0, Dup: h.First&8 != 0, Topic: f.takeText()}
-	if p.QoS > 0 {
-		p.ID = f.takeNumber(2)
-	}
-	p.Properties = f.takeList(v)
-	p.Payload = f.rest
+	c := wire.Cursor{Rest: body}
+	p := Publish(c.TakePublish(h.First, v == mqtt.V5))
 	switch {
-	case f.short:
+	case c.Failed:
 		return p, newMalformed("PUBLISH is cut short")
 	case p.QoS == 3:
 		return p, newMalformed("PUBLISH has QoS 3")
@@ -56,35 +49,17 @@ func (p *Publish) Validate() error {
 
 // AddSubscriptionID adds a Subscription Identifier (§3.3.2.3.8).
 func (p *Publish) AddSubscriptionID(id uint32) {
-	p.Properties = append(slices.Clip(p.Properties), packets.PropSubscriptionIdentifier)
-	p.Properties = binary.AppendUvarint(p.Properties, uint64(id))
-}
-
-func (p *Publish) makeHeader(v mqtt.Version) Header {
-	h := Header{makeFirstByte(mqtt.PUBLISH) | p.QoS<<1, 2 + len(p.Topic) + len(p.Payload)}
-	if p.Retain {
-		h.First |= 1
-	}
-	if p.Dup && p.QoS > 0 {
-		h.First |= 8
-	}
-	if p.QoS > 0 {
-		h.Length += 2
-	}
-	if v == mqtt.V5 {
-		h.Length += countVarintBytes(len(p.Properties)) + len(p.Properties)
-	}
-	return h
+	p.Properties = wire.AppendSubscriptionID(slices.Clip(p.Properties), id)
 }
 
 // Size returns how many bytes Append appends.
-func (p *Publish) Size(v mqtt.Version) int { return p.makeHeader(v).Size() }
+func (p *Publish) Size(v mqtt.Version) int {
+	return Header{Length: (*wire.Publish)(p).BodySize(v == mqtt.V5)}.Size()
+}
 
 // Append appends the packet.
 func (p *Publish) Append(dst []byte, v mqtt.Version) []byte {
-	dst = appendText(p.makeHeader(v).Append(dst), p.Topic)
-	if p.QoS > 0 {
-		dst = binary.BigEndian.AppendUint16(dst, p.ID)
-	}
-	return append(appendList(dst, v, p.Properties), p.Payload...)
+	w := wire.Publish(*p)
+	w.Dup = w.Dup && w.QoS > 0 // [MQTT-3.3.1-2]
+	return w.Append(dst, v == mqtt.V5)
 }

@@ -1,16 +1,14 @@
 package packet
 
 import (
-	"bytes"
 	"strings"
 
+	"github.com/turnout-mqtt/turnout/proxy/internal/wire"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
 // ValidTopic reports whether a message may have this topic (§4.7).
-func ValidTopic(topic []byte) bool {
-	return len(topic) > 0 && mqtt.ValidText(topic) && !bytes.ContainsAny(topic, "+#")
-}
+func ValidTopic(topic []byte) bool { return wire.IsTopicName(topic) && mqtt.ValidText(topic) }
 
 // CutShare removes "$share/GROUP/" from a filter (§4.8.2). With an invalid group, the rest is empty.
 func CutShare(filter string) (rest string, shared bool) {
