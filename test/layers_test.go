@@ -69,7 +69,7 @@ var rooms = map[string]room{
 	"node/outage":        {[]string{"fsm", "node/peer", "proxy/health"}, "it judges what gateways report, and dials nothing"},
 	"node/traffic":       {[]string{"proxy/session"}, "it reads the counters of one gateway; fleet merges the rankings"},
 	"node/series":        {[]string{"node/transit"}, "numbers over time, whatever they count"},
-	"node/webhook":       {[]string{"node/transit", "proxy", "proxy/connlog", "node/signedhttp", "fsm", "node/directory", "node/peer/durable"}, "it reports what happened to devices; who else is in the cluster is behind functions"},
+	"node/webhook":       {[]string{"node/transit", "proxy", "node/internal/legacy", "node/signedhttp", "fsm", "node/directory", "node/peer/durable"}, "it queues and sends events; others decide what to report"},
 	"node/registry":      {[]string{"fsm", "node/signedhttp", "proxy", "proxy/route"}, "it asks one program about devices and signs as the webhook does; what follows from an answer is decided in proxy"},
 	"node/signedhttp":    {[]string{"node/peer/durable", "proxy/textfile"}, "signed requests, whatever they say"},
 	"node/upgrade":       {[]string{"api/client", "proxy/listen"}, "processes and sockets; sessions and tables are opaque to it"},
@@ -110,6 +110,7 @@ var rooms = map[string]room{
 	"test/harness/tables": {[]string{"fsm"}, "replicated tables without Raft, for the tests of packages that read them"},
 	"test/harness/await":  {nil, "how tests wait, whatever for"},
 
+	"node/internal/legacy":          {[]string{"fsm", "node/directory", "proxy", "proxy/connlog"}, "it goes away with feature level 5, so the webhook and the fleet are behind interfaces"},
 	"node/transit":                  {[]string{"fsm"}, "it carries calls between two processes, whatever they mean"},
 	"node/transit/transittest":      {[]string{"node/transit"}, "a hand-over, for the tests of the parts"},
 	"node/peer/backup":              {[]string{"fsm", "node/peer/durable", "node/peer/wire"}, "backups know tables and files; Raft is behind an interface"},

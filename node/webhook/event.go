@@ -3,40 +3,25 @@ package webhook
 import (
 	"cmp"
 	"encoding/json"
-	"hash/maphash"
 	"strconv"
 	"time"
 
-	"github.com/turnout-mqtt/turnout/proxy"
-	"github.com/turnout-mqtt/turnout/proxy/connlog"
+	"github.com/turnout-mqtt/turnout/node/directory"
 )
 
-// The types of events.
+// The types of events about devices.
 const (
 	online  = "turnout.device.online"
 	offline = "turnout.device.offline"
-	// gatewayLost says that a gateway crashed, or cannot be reached. gatewayBack says that it was only cut off, and its sessions go on.
-	gatewayLost = "turnout.gateway.lost"
-	gatewayBack = "turnout.gateway.back"
 )
 
 // event waits to be sent.
 type event struct {
-	kind                               string
-	number                             uint64 // 0 before it is queued
-	at                                 int64  // Unix time in milliseconds
-	key, client, cluster, node, reason string
-	gateway, gatewayName               string
-	rule                               string
-	savedID                            string       // from an earlier process
-	about                              *gatewayData // nil: the event is about a device
-}
-
-// place is a gateway.
-type place struct{ id, name string }
-
-func newEvent(kind string, e *connlog.Entry, at place) event {
-	return event{gateway: at.id, gatewayName: at.name, kind: kind, at: e.Last.UnixMilli(), key: e.Key, client: e.ClientID, cluster: e.Cluster, node: e.Node, reason: e.Reason}
+	kind    string
+	number  uint64           // 0 before it is queued
+	savedID string           // from an earlier process
+	device  directory.Device // of an event about a gateway, only At is set
+	about   *gatewayData     // nil: the event is about a device
 }
 
 // cloudEvent is an event in the JSON format of CloudEvents 1.0.
@@ -73,24 +58,20 @@ type gatewayData struct {
 	Before time.Time `json:"before,omitzero"`
 }
 
-func aboutGateway(kind string, at place, now time.Time, devices *int) event {
-	return event{kind: kind, at: now.UnixMilli(), about: &gatewayData{Gateway: at.id, GatewayName: at.name, Devices: devices}}
-}
-
 // encode returns a batch in the JSON batch format of CloudEvents.
 func (w *Webhook) encode(batch []event) ([]byte, error) {
-	id := w.gateway()
+	id := w.options.Gateway()
 	out := make([]cloudEvent, len(batch))
 	for i := range batch {
-		e := &batch[i]
-		device := e.key
-		if device == "" {
-			device = e.client
-		}
+		e, d := &batch[i], &batch[i].device
+		device := cmp.Or(string(d.Key), d.ClientID)
 		out[i] = cloudEvent{
 			SpecVersion: "1.0", ID: w.formatID(e), Source: "/turnout/gateways/" + id, Type: e.kind, Subject: formatSubject(device),
-			Time: time.UnixMilli(e.at).UTC(), ContentType: "application/json",
-			Data: &eventData{Device: device, ClientID: e.client, Cluster: e.cluster, Node: e.node, Gateway: e.gateway, GatewayName: e.gatewayName, Reason: e.reason, Rule: e.rule},
+			Time: time.UnixMilli(d.At).UTC(), ContentType: "application/json",
+			Data: &eventData{
+				Device: device, ClientID: d.ClientID, Cluster: string(d.Cluster), Node: string(d.Node), Gateway: string(d.Gateway),
+				GatewayName: d.GatewayName, Reason: d.Reason, Rule: string(d.Rule),
+			},
 		}
 		if e.about != nil {
 			out[i].Subject, out[i].Data = e.about.GatewayName, e.about
@@ -101,14 +82,4 @@ func (w *Webhook) encode(batch []event) ([]byte, error) {
 
 func (w *Webhook) formatID(e *event) string {
 	return cmp.Or(e.savedID, w.epoch+"-"+strconv.FormatUint(e.number, 10))
-}
-
-var seed = maphash.MakeSeed()
-
-// deviceID returns a number for a device in this process.
-func deviceID(device proxy.DeviceHash, known bool, key, client string) uint64 {
-	if known {
-		return device.Client
-	}
-	return maphash.Comparable(seed, [2]string{key, client})
 }

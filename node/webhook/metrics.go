@@ -32,7 +32,7 @@ func (m *metrics) register(r prometheus.Registerer, w *Webhook) error {
 	waiting := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "turnout", Name: "webhook_waiting", Help: "Events that wait for the webhook's receiver."}, func() float64 {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		return float64(len(w.queue) + w.sending)
+		return float64(len(w.queue) + len(w.batch))
 	})
 	return errors.Join(r.Register(m.events), r.Register(m.failures), r.Register(waiting))
 }

@@ -27,11 +27,11 @@ type savedEvent struct {
 // Open queues the events that the last process could not deliver. Call it before anything is reported, once the data
 // directory is locked.
 func (w *Webhook) Open() {
-	if !w.On() || w.dataDir == "" {
+	if !w.On() || w.options.DataDir == "" {
 		return
 	}
 	var saved []savedEvent
-	b, err := os.ReadFile(filepath.Join(w.dataDir, queueFile))
+	b, err := os.ReadFile(filepath.Join(w.options.DataDir, queueFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return
 	}
@@ -39,26 +39,24 @@ func (w *Webhook) Open() {
 		err = json.Unmarshal(b, &saved)
 	}
 	if err != nil {
-		w.log.Error("saved events for the webhook cannot be read", "error", err)
+		w.options.Logger.Error("saved events for the webhook cannot be read", "error", err)
 		saved = nil
 	}
 	w.queueSaved(saved)
-	if now := time.Now(); err != nil || len(saved) > w.config.Buffer {
+	if now := time.Now(); err != nil || len(saved) > w.options.Config.Buffer {
 		w.ReportGateway(directory.GatewayEvent{
-			Change: directory.GatewayReset, ID: fsm.GatewayID(w.gateway()), Name: w.name, At: now, Before: now,
+			Change: directory.GatewayReset, ID: fsm.GatewayID(w.options.Gateway()), Name: w.options.Name, At: now, Before: now,
 			Reason: directory.ReasonDropped,
 		})
 	}
-	if err := durable.Remove(filepath.Join(w.dataDir, queueFile)); err != nil {
-		w.log.Warn("saved events for the webhook not removed; they may be sent twice", "error", err)
+	if err := durable.Remove(filepath.Join(w.options.DataDir, queueFile)); err != nil {
+		w.options.Logger.Warn("saved events for the webhook not removed; they may be sent twice", "error", err)
 	}
 }
 
 func (w *Webhook) queueSaved(saved []savedEvent) {
-	for i := range saved {
-		e := newDeviceEvent(saved[i].Type, &saved[i].Device)
-		e.savedID, e.about = saved[i].ID, saved[i].Gateway
-		w.queueEvent(e)
+	for _, e := range saved {
+		w.queueEvent(event{kind: e.Type, savedID: e.ID, device: e.Device, about: e.Gateway})
 	}
 }
 
@@ -66,14 +64,14 @@ func (w *Webhook) exportEvents(events []event) []savedEvent {
 	saved := make([]savedEvent, len(events))
 	for i := range events {
 		e := &events[i]
-		saved[i] = savedEvent{ID: w.formatID(e), Type: e.kind, Device: e.describeDevice(), Gateway: e.about}
+		saved[i] = savedEvent{ID: w.formatID(e), Type: e.kind, Device: e.device, Gateway: e.about}
 	}
 	return saved
 }
 
 // saveQueue replaces queueFile with the events that wait now.
 func (w *Webhook) saveQueue() error {
-	if w.dataDir == "" {
+	if w.options.DataDir == "" {
 		return errors.New("no data directory")
 	}
 	if w.handOver.Load().InOld() {
@@ -82,7 +80,7 @@ func (w *Webhook) saveQueue() error {
 	w.mu.Lock()
 	saved := w.exportEvents(w.queue)
 	w.mu.Unlock()
-	path := filepath.Join(w.dataDir, queueFile)
+	path := filepath.Join(w.options.DataDir, queueFile)
 	if len(saved) == 0 {
 		return durable.Remove(path)
 	}

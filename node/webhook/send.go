@@ -51,7 +51,7 @@ func newSender(c Config) *signedhttp.Sender {
 func (w *Webhook) send(ctx context.Context) {
 	defer w.sender.CloseIdleConnections()
 	var limits receiverLimits
-	tick := time.NewTicker(w.config.BatchInterval)
+	tick := time.NewTicker(w.options.Config.BatchInterval)
 	defer tick.Stop()
 	for ctx.Err() == nil {
 		select {
@@ -71,16 +71,16 @@ func (w *Webhook) send(ctx context.Context) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if left := len(w.queue); left > 0 && err != nil && !w.released {
-		w.drop(left, time.Now())
+		w.drop(left)
 		w.queue = nil
-		w.log.Warn("waiting events were neither delivered nor saved", "receiver", w.host, "dropped", left, "error", err)
+		w.options.Logger.Warn("waiting events were neither delivered nor saved", "receiver", w.host, "dropped", left, "error", err)
 	}
 }
 
 // sendAll sends what waits now. What was not taken when ctx ends is in the queue again.
 func (w *Webhook) sendAll(ctx context.Context, limits *receiverLimits) {
 	for ctx.Err() == nil {
-		size := w.config.BatchSize
+		size := w.options.Config.BatchSize
 		if time.Now().Before(limits.sizeUntil) {
 			size = limits.batchSize
 		}
@@ -90,7 +90,7 @@ func (w *Webhook) sendAll(ctx context.Context, limits *receiverLimits) {
 		}
 		delivered := w.deliver(ctx, batch, limits)
 		w.mu.Lock()
-		w.sending, w.batch = 0, nil
+		w.batch = nil
 		if !delivered {
 			w.queue = slices.Concat(batch, w.queue)
 		}
@@ -110,7 +110,7 @@ func (w *Webhook) takeBatch(size int) []event {
 	if w.queue = w.queue[n:]; len(w.queue) == 0 {
 		w.queue = nil
 	}
-	w.sending, w.batch = n, batch
+	w.batch = batch
 	return batch
 }
 
@@ -160,10 +160,8 @@ func sleepFor(ctx context.Context, d time.Duration) bool {
 }
 
 func (w *Webhook) dropBatch(batch []event, cause error) {
-	w.log.Error("events for the webhook dropped", "receiver", w.host, "events", len(batch), "error", cause)
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.drop(len(batch), time.Now())
+	w.options.Logger.Error("events for the webhook dropped", "receiver", w.host, "events", len(batch), "error", cause)
+	w.CountDropped(len(batch))
 }
 
 // refuses reports whether the same batch would be refused again. Other errors may be those of a proxy or of a wrong configuration, and end.
@@ -181,7 +179,7 @@ func (w *Webhook) result(failure string) {
 	defer w.mu.Unlock()
 	if failure != "" && w.failure == "" {
 		w.failing = time.Now()
-		w.log.Warn("the webhook's receiver does not take events", "receiver", w.host, "error", failure)
+		w.options.Logger.Warn("the webhook's receiver does not take events", "receiver", w.host, "error", failure)
 	}
 	w.failure = failure
 }
@@ -191,7 +189,7 @@ func (w *Webhook) result(failure string) {
 func (w *Webhook) postBatch(ctx context.Context, body []byte) (signedhttp.Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	return w.sender.Post(ctx, w.config.URL, fmt.Sprintf("msg_%.16x", sha256.Sum256(body)), body)
+	return w.sender.Post(ctx, w.options.Config.URL, fmt.Sprintf("msg_%.16x", sha256.Sum256(body)), body)
 }
 
 // formatSubject returns a device's name as the subject of an event, or nothing if CloudEvents does not allow it there.

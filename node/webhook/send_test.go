@@ -16,7 +16,7 @@ import (
 // TestRetryAfter plays a receiver that asks for a pause in seconds, then until a date, and then refuses a single event.
 func TestRetryAfter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, _ := newWebhook(t, "http://127.0.0.1", nil)
+		w, _ := newWebhook(t, newReceiver(), nil)
 		start := time.Now()
 		answers := []string{
 			"429 x\r\nRetry-After: 120",
