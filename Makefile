@@ -14,7 +14,7 @@ CHAOSTIME ?= 2h
 HELM_VERSION = v4.3.2
 HELM = build/helm-$(HELM_VERSION)
 # Released commits from which test/integration/upgrading upgrades.
-RELEASED = ec9f4cc 71954ad
+RELEASED = 8ce4dff ec9f4cc 71954ad
 KUBERNETES ?= deploy/kubernetes
 PREFIX   ?= /usr/local
 DESTDIR  ?=

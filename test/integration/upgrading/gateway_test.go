@@ -58,7 +58,7 @@ webhook: {url: "%[6]s", secret_file: %[2]s/secret, offline_after: 1s, batch_inte
 upgrade: {keep_pid: false, timeout: 1m}
 `
 
-func (w *world) startGateway(i int, gossip []int, webhook, release string) *gateway {
+func (w *world) startGateway(i int, gossip []int, webhook string, r release) *gateway {
 	g := &gateway{name: fmt.Sprint("gw-", i+1), ports: w.choosePorts(listenerApplications + 1)}
 	base := filepath.Join(w.dir, g.name)
 	g.program, g.url = base+"-turnout", "http://"+loopback(g.ports[listenerAPI])
@@ -74,15 +74,15 @@ func (w *world) startGateway(i int, gossip []int, webhook, release string) *gate
 		values = append(values, loopback(port))
 	}
 	config := fmt.Appendf(nil, configTemplate, append(values, len(gossip))...)
-	if release != "" && !canHandOver(release) {
-		config = regexp.MustCompile(`, hand_over: true|.*role: application.*|upgrade: .*`).ReplaceAll(config, nil)
+	if r.unknownConfig != "" {
+		config = regexp.MustCompile(r.unknownConfig).ReplaceAll(config, nil)
 	}
 	w.must(os.WriteFile(base+".yaml", config, 0o600))
 	w.install(g)
 	g.group = w.startGroup()
-	if release != "" {
+	if r != current {
 		w.must(os.Remove(g.program))
-		w.must(os.Symlink(release, g.program))
+		w.must(os.Symlink(r.findProgram(w.t), g.program))
 	}
 	w.startProcess(g)
 	var err error

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"testing"
 
@@ -17,63 +16,90 @@ import (
 	"github.com/turnout-mqtt/turnout/test/harness"
 )
 
-// canHandOver reports whether a released program can be upgraded in place.
-func canHandOver(release string) bool { return strings.HasSuffix(release, "71954ad") }
+// release is a released commit. The zero value stands for the current code.
+type release struct {
+	commit          string
+	upgradesInPlace bool
+	unknownConfig   string // matches the parts of configTemplate that the release would refuse
+}
 
-// TestUpgradeFromReleases upgrades three gateways under traffic. Then new rules send the devices that the old release
-// has recorded to the other cluster, and each device must get a command.
+const configSinceLevel6 = `, hand_over: true|.*role: application.*|upgrade: .*`
+
+// The releases, by the highest feature level that they know. RELEASED in the Makefile has the same commits.
+var (
+	level3  = release{commit: "8ce4dff", unknownConfig: configSinceLevel6 + `|connect_wait: .*|webhook: .*`}
+	level5  = release{commit: "ec9f4cc", unknownConfig: configSinceLevel6}
+	level6  = release{commit: "71954ad", upgradesInPlace: true}
+	current release
+)
+
+// findProgram returns the path of the release's program, and fails the test if make has not built it.
+func (r release) findProgram(t testing.TB) string {
+	path, err := filepath.Abs("../../../build/turnout-" + r.commit)
+	if err == nil {
+		_, err = os.Stat(path)
+	}
+	if err != nil {
+		t.Fatalf("run make build/turnout-%s first: %v", r.commit, err)
+	}
+	return path
+}
+
 func TestUpgradeFromReleases(t *testing.T) {
-	for _, name := range []string{"ec9f4cc by restart", "71954ad by restart", "71954ad in place"} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			commit, method, _ := strings.Cut(name, " ")
-			release, _ := filepath.Abs("../../../build/turnout-" + commit)
-			if _, err := os.Stat(release); err != nil {
-				t.Fatalf("run make build/turnout-%s first: %v", commit, err)
-			}
-			w := newWorldOf(t, release, release, release)
-			w.addCommandChannels()
-			meters, homes := make([]*harness.Device, 12), make([]string, 12)
-			for i := range meters {
-				meters[i] = w.connectMeter(i)
-				w.await("the record of a meter", func() error {
-					record, err := w.gateways[0].api.Device(w.ctx, meters[i].ClientID())
-					homes[i] = record.Cluster
-					return err
-				})
-			}
-			for i, g := range w.gateways {
-				if method == "in place" {
-					w.upgradeUnderTraffic(g, i, func() { w.upgrade(g, g); w.awaitProcesses(g, g.program) })
-				} else {
-					w.upgradeUnderTraffic(w.gateways[(i+1)%3], i, func() { w.restartUpgraded(g) })
-				}
-			}
-			for i, home := range homes {
-				rule := client.Rule{Cluster: map[string]string{"plain": "secure", "secure": "plain"}[home]}
-				if i%2 == 0 {
-					rule.Match.Username = fmt.Sprint("user-", i)
-				} else {
-					rule.Match.Source = meterAddress(i).String()
-				}
-				w.await("a rule", func() error {
-					_, err := w.gateways[0].api.PutRule(w.ctx, fmt.Sprint("rule-", i), rule, client.RuleWrite{})
-					return err
-				})
-				w.await("a meter at its new cluster", func() error {
-					meters[i].Disconnect()
-					meters[i] = w.connectMeter(i)
-					ids, err := w.brokers[map[string]int{"plain": 0, "secure": 1}[rule.Cluster]].ClientsSeen()
-					if !slices.Contains(ids, meters[i].ClientID()) {
-						return fmt.Errorf("meter %d has not reached %s: %v", i, rule.Cluster, err)
-					}
-					return nil
-				})
-			}
-			for i, meter := range meters {
-				w.expectCommand(meter, w.gateways[(i+1)%3])
-			}
+	t.Parallel()
+	for _, r := range []release{level3, level5, level6} {
+		t.Run(r.commit+" by restart", func(t *testing.T) { testUpgradeFrom(t, r, false) })
+		if r.upgradesInPlace {
+			t.Run(r.commit+" in place", func(t *testing.T) { testUpgradeFrom(t, r, true) })
+		}
+	}
+}
+
+// testUpgradeFrom upgrades three gateways under traffic, one after the other. Then new rules send the devices that the
+// old release has recorded to the other cluster, and each device must get a command.
+func testUpgradeFrom(t *testing.T, r release, inPlace bool) {
+	t.Parallel()
+	w := newWorldOf(t, r, r, r)
+	w.addCommandChannels()
+	meters, homes := make([]*harness.Device, 12), make([]string, 12)
+	for i := range meters {
+		meters[i] = w.connectMeter(i)
+		w.await("the record of a meter", func() error {
+			record, err := w.gateways[0].api.Device(w.ctx, meters[i].ClientID())
+			homes[i] = record.Cluster
+			return err
 		})
+	}
+	for i, g := range w.gateways {
+		if inPlace {
+			w.upgradeUnderTraffic(g, i, func() { w.upgrade(g, g); w.awaitProcesses(g, g.program) })
+		} else {
+			w.upgradeUnderTraffic(w.gateways[(i+1)%3], i, func() { w.restartUpgraded(g) })
+		}
+	}
+	for i, home := range homes {
+		rule := client.Rule{Cluster: map[string]string{"plain": "secure", "secure": "plain"}[home]}
+		if i%2 == 0 {
+			rule.Match.Username = fmt.Sprint("user-", i)
+		} else {
+			rule.Match.Source = meterAddress(i).String()
+		}
+		w.await("a rule", func() error {
+			_, err := w.gateways[0].api.PutRule(w.ctx, fmt.Sprint("rule-", i), rule, client.RuleWrite{})
+			return err
+		})
+		w.await("a meter at its new cluster", func() error {
+			meters[i].Disconnect()
+			meters[i] = w.connectMeter(i)
+			ids, err := w.brokers[map[string]int{"plain": 0, "secure": 1}[rule.Cluster]].ClientsSeen()
+			if !slices.Contains(ids, meters[i].ClientID()) {
+				return fmt.Errorf("meter %d has not reached %s: %v", i, rule.Cluster, err)
+			}
+			return nil
+		})
+	}
+	for i, meter := range meters {
+		w.expectCommand(meter, w.gateways[(i+1)%3])
 	}
 }
 

@@ -5,7 +5,6 @@ package upgrading
 import (
 	"bytes"
 	"crypto/tls"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -21,19 +20,24 @@ import (
 	"github.com/turnout-mqtt/turnout/test/harness/await"
 )
 
-var oldRelease = flag.String("old-release", "", "a program without the session directory; adds mixed fleets")
+// fleets lists the releases of the gateways. Tests upgrade the first gateway and look from the middle one.
+// Level 5 has no session directory, and level 6 has one.
+var fleets = map[string][]release{
+	"one":            {current},
+	"three":          {current, current, current},
+	"one of level 5": {current, current, level5},
+	"two of level 5": {current, level5, level5},
+	"two of level 6": {current, level6, level6},
+}
 
 // inEachFleet runs a test with the gateway to upgrade, and the one to look from.
 func inEachFleet(t *testing.T, test func(w *world, g, via *gateway)) {
-	fleets := map[string][]string{"one": {""}, "three": {"", "", ""}}
-	if *oldRelease != "" {
-		fleets["one old"], fleets["two old"] = []string{"", "", *oldRelease}, []string{"", *oldRelease, *oldRelease}
-	}
-	for name, programs := range fleets {
+	t.Parallel()
+	for name, releases := range fleets {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := newWorldOf(t, programs...)
-			test(w, w.gateways[0], w.gateways[len(programs)/2])
+			w := newWorldOf(t, releases...)
+			test(w, w.gateways[0], w.gateways[len(releases)/2])
 		})
 	}
 }
@@ -110,6 +114,7 @@ func TestQueuedEventsOutliveUpgrades(t *testing.T) {
 
 // All gateways upgrade at the same time, and one of them gets a new receiver.
 func TestOnlyANewReceiverHearsOfKeptSessions(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	announced, others := w.connectDevices(10, w.gateways[0]), w.connectDevices(10, w.gateways[1:]...)
 	file := filepath.Join(w.dir, "gw-1.yaml")

@@ -39,10 +39,10 @@ type world struct {
 	webhook     receiver
 }
 
-func newWorld(t testing.TB) *world { return newWorldOf(t, "", "", "") }
+func newWorld(t testing.TB) *world { return newWorldOf(t, current, current, current) }
 
-// newWorldOf starts a gateway for each path of an older release. An empty path stands for this one.
-func newWorldOf(t testing.TB, releases ...string) *world {
+// newWorldOf starts a gateway for each release in the list.
+func newWorldOf(t testing.TB, releases ...release) *world {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	t.Cleanup(cancel)
 	w := &world{t: t, ctx: ctx, dir: t.TempDir()}
@@ -71,7 +71,7 @@ func newWorldOf(t testing.TB, releases ...string) *world {
 	w.awaitFleet()
 	w.addCluster("plain", nil)
 	secure := &client.UpstreamTLS{CA: "file:" + w.authority.CAFile(), HandOver: true}
-	if cmp.Or(releases...) != "" {
+	if cmp.Or(releases...) != current {
 		secure = nil // an older release holds the switch back
 	}
 	w.addCluster("secure", secure)
