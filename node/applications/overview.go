@@ -15,16 +15,15 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer"
 )
 
-// Names of the calls between gateways.
-const (
-	callList       = "applications-list"
-	callDisconnect = "applications-disconnect"
+// Both calls name an application by its hash. A list without a hash has all applications.
+var (
+	listCall       = rpc.Method[[]byte, client.ApplicationList]{Name: "applications-list", Codec: rpc.Bytes, ReplyCodec: rpc.JSON}
+	disconnectCall = rpc.Method[[]byte, rpc.None]{Name: "applications-disconnect", Codec: rpc.Bytes}
 )
-
-const answerWait = 2 * time.Second
 
 // Values of client.Application.State.
 const (
@@ -40,7 +39,7 @@ type Peer interface {
 	SetAlarm(name, text string)
 }
 
-// Overview implements api.Applications. Set all fields before the peer opens.
+// Overview implements api.Applications. All fields are needed.
 type Overview struct {
 	Tables *fsm.Tables
 	Peer   Peer
@@ -51,7 +50,10 @@ type Overview struct {
 
 // Calls returns what other gateways may ask this one.
 func (o *Overview) Calls() map[string]peer.Call {
-	return map[string]peer.Call{callList: o.answerList, callDisconnect: o.answerDisconnect}
+	mux := rpc.Mux{}
+	listCall.Serve(mux, o.answerList)
+	disconnectCall.Serve(mux, o.answerDisconnect)
+	return mux
 }
 
 func identify(a *client.Application) fsm.ApplicationID {
@@ -78,9 +80,8 @@ func summarize(a client.Application, detail bool) client.Application {
 	return a
 }
 
-// answerList returns a client.ApplicationList, which is partial if the rest does not fit into an answer.
-func (o *Overview) answerList(_ context.Context, id []byte) ([]byte, error) {
-	var out client.ApplicationList
+// answerList returns a list that is partial if the rest does not fit into an answer.
+func (o *Overview) answerList(_ context.Context, id []byte) (out client.ApplicationList, _ error) {
 	for _, a := range o.ListLocal() {
 		if a = summarize(a, len(id) > 0); len(id) == 0 || a.ID == string(id) {
 			a.State = stateConnected
@@ -90,19 +91,19 @@ func (o *Overview) answerList(_ context.Context, id []byte) ([]byte, error) {
 	for {
 		b, err := json.Marshal(out)
 		if err != nil || len(b) <= peer.MaxCallReply {
-			return b, err
+			return out, err
 		}
 		out.Items, out.Partial = out.Items[:len(out.Items)/2], true
 	}
 }
 
-func (o *Overview) answerDisconnect(_ context.Context, hash []byte) ([]byte, error) {
+func (o *Overview) answerDisconnect(_ context.Context, hash []byte) (rpc.None, error) {
 	for _, a := range o.ListLocal() {
 		if id := identify(&a); hashID(id) == string(hash) {
 			o.DisconnectLocal(id)
 		}
 	}
-	return nil, nil
+	return rpc.None{}, nil
 }
 
 // DisconnectApplication implements api.Applications.
@@ -113,11 +114,9 @@ func (o *Overview) DisconnectApplication(ctx context.Context, id fsm.Application
 // DisconnectEverywhere tells all gateways to disconnect an application. It returns those that did not confirm this and
 // may have its connection: the running ones.
 func (o *Overview) DisconnectEverywhere(ctx context.Context, id fsm.ApplicationID) (unconfirmed []string) {
-	ctx, cancel := context.WithTimeout(ctx, answerWait)
-	defer cancel()
-	for _, reply := range o.Peer.AskAll(ctx, callDisconnect, []byte(hashID(id))) {
-		if reply.Err != nil && fsm.CodeOf(reply.Err) != fsm.CodeUnsupported && o.isAlive(reply.ID) {
-			unconfirmed = append(unconfirmed, string(reply.ID))
+	for _, reply := range disconnectCall.Broadcast(ctx, o.Peer, []byte(hashID(id))) {
+		if reply.Err != nil && fsm.CodeOf(reply.Err) != fsm.CodeUnsupported && o.isAlive(reply.Gateway) {
+			unconfirmed = append(unconfirmed, string(reply.Gateway))
 		}
 	}
 	return unconfirmed
@@ -148,19 +147,16 @@ func (o *Overview) ListApplications(ctx context.Context, id string) client.Appli
 func (o *Overview) gatherConnected(
 	ctx context.Context, id string,
 ) (found map[fsm.ApplicationID]client.Application, coverage client.Coverage) {
-	ctx, cancel := context.WithTimeout(ctx, answerWait)
-	defer cancel()
 	found = map[fsm.ApplicationID]client.Application{}
-	replies := o.Peer.AskAll(ctx, callList, []byte(id))
+	replies := listCall.Broadcast(ctx, o.Peer, []byte(id))
 	for _, reply := range replies {
 		if fsm.CodeOf(reply.Err) == fsm.CodeUnsupported { // an older release has no applications
 			continue
 		}
-		var list client.ApplicationList
-		if reply.Err != nil || json.Unmarshal(reply.Body, &list) != nil || list.Partial {
-			coverage.Missing = append(coverage.Missing, string(reply.ID))
+		if reply.Err != nil || reply.Reply.Partial {
+			coverage.Missing = append(coverage.Missing, string(reply.Gateway))
 		}
-		for _, a := range list.Items {
+		for _, a := range reply.Reply.Items {
 			other, twice := found[identify(&a)]
 			if a.Connection != nil && (!twice || a.Connection.Since.After(other.Connection.Since)) {
 				found[identify(&a)] = a

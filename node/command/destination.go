@@ -22,7 +22,7 @@ const (
 // away from home would miss a command that goes to its recorded node.
 func (s *Service) findDevice(ctx context.Context, key fsm.DeviceKey) fleet.Whereabouts {
 	for began := time.Now(); ; time.Sleep(searchPause) {
-		found := <-s.searches.submit(key, 1)
+		found := <-s.searches.Submit(key, 1)
 		if found.Complete || len(found.At) > 0 || !s.o.Upgrading() || ctx.Err() != nil || time.Since(began) > upgradeWait {
 			return found
 		}

@@ -6,8 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/node/peer/wire"
 	"github.com/turnout-mqtt/turnout/node/transit"
 )
 
@@ -87,12 +85,10 @@ type entry struct {
 func NewKeeper() *Keeper { return &Keeper{capacity: maxEntries} }
 
 // Answer serves a call of another gateway.
-func (k *Keeper) Answer(_ context.Context, body []byte) ([]byte, error) {
-	var requests []keeperRequest
-	if wire.Unmarshal(body, &requests) != nil {
-		return nil, fsm.NewError(fsm.CodeInvalid, "", "the request cannot be decoded")
-	}
-	return wire.Marshal(k.answerRequests(requests))
+func (k *Keeper) Answer(ctx context.Context, body []byte) ([]byte, error) {
+	return keeperCall.Handle(ctx, body, func(_ context.Context, r []keeperRequest) ([]keeperAnswer, error) {
+		return k.answerRequests(r), nil
+	})
 }
 
 func (k *Keeper) applyRequest(r keeperRequest) keeperAnswer {

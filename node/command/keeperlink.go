@@ -1,14 +1,13 @@
 package command
 
 import (
-	"context"
 	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/node/peer/wire"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 )
 
 const (
@@ -19,18 +18,20 @@ const (
 	requestWeight = 300
 )
 
+var keeperCall = rpc.Method[[]keeperRequest, []keeperAnswer]{Name: KeeperCall, Timeout: keeperWait}
+
 // keeperLink carries requests to the keeper on another gateway, in order.
 type keeperLink struct {
 	*idClaims
 	id       fsm.GatewayID
-	requests coalescer[keeperRequest, keeperAnswer]
+	requests rpc.Batcher[keeperRequest, keeperAnswer]
 	silent   atomic.Bool // a call has timed out, and so has every probe since
 }
 
 // askKeeper sends a request. A keeper of a release without the call counts as unreachable.
 func (c *idClaims) askKeeper(id fsm.GatewayID, r keeperRequest) <-chan keeperAnswer {
 	if id != c.network.ID() {
-		return c.findLink(id).requests.submit(r, requestWeight+len(r.Result))
+		return c.findLink(id).requests.Submit(r, requestWeight+len(r.Result))
 	}
 	answer := make(chan keeperAnswer, 1)
 	answer <- c.local.answerRequests([]keeperRequest{r})[0]
@@ -47,8 +48,8 @@ func (c *idClaims) findLink(id fsm.GatewayID) *keeperLink {
 		return !slices.ContainsFunc(c.roster(), func(g fsm.Gateway) bool { return g.ID == id })
 	})
 	l := &keeperLink{idClaims: c, id: id}
-	l.requests = coalescer[keeperRequest, keeperAnswer]{
-		call: l.sendRequests, maxCalls: 1, maxWeight: maxCallWeight, running: c.running,
+	l.requests = rpc.Batcher[keeperRequest, keeperAnswer]{
+		Call: l.sendRequests, Go: c.running.Go, MaxCalls: 1, MaxWeight: maxCallWeight, Interval: callInterval,
 	}
 	c.links[id] = l
 	return l
@@ -76,14 +77,9 @@ func (l *keeperLink) probeUntilPrompt() {
 }
 
 func (l *keeperLink) callKeeper(requests []keeperRequest) (answers []keeperAnswer, late bool) {
-	ctx, cancel := context.WithTimeout(l.life, keeperWait)
-	defer cancel()
 	begun := time.Now()
-	body, err := wire.Marshal(requests)
-	if err == nil {
-		body, err = l.network.Ask(ctx, l.id, KeeperCall, body)
-	}
-	if err != nil || wire.Unmarshal(body, &answers) != nil || len(answers) != len(requests) {
+	answers, err := keeperCall.Ask(l.life, l.network, l.id, requests)
+	if err != nil || len(answers) != len(requests) {
 		return make([]keeperAnswer, len(requests)), time.Since(begun) > keeperWait/4 // dialing may give up earlier
 	}
 	return answers, false

@@ -14,13 +14,20 @@ import (
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/fleet"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/ledger"
 	"github.com/turnout-mqtt/turnout/node/upstream"
 	"github.com/turnout-mqtt/turnout/proxy/route"
 )
 
-// maxSearches is how many searches for devices run at a time. Commands that come meanwhile share the next one.
-const maxSearches = 3
+const (
+	// maxSearches is how many searches for devices run at a time. Commands that come meanwhile share the next one.
+	maxSearches = 3
+	// callInterval is the least time between two calls to other gateways under load.
+	callInterval = 4 * time.Millisecond
+	// searchPatience is how long commands wait for a slow search before they start another one.
+	searchPatience = 25 * time.Millisecond
+)
 
 // Network reaches the gateways of the roster. *peer.Peer is one.
 type Network interface {
@@ -45,7 +52,7 @@ type Options struct {
 type Service struct {
 	o        Options
 	ids      *idClaims
-	searches *coalescer[fsm.DeviceKey, fleet.Whereabouts]
+	searches *rpc.Batcher[fsm.DeviceKey, fleet.Whereabouts]
 
 	stop    context.CancelFunc // ends calls to other gateways
 	mu      sync.Mutex         // guards closed, and running.Add against Close
@@ -61,9 +68,9 @@ func New(o Options) *Service {
 		life: life, running: &s.running, network: o.Network, local: o.Keeper, links: map[fsm.GatewayID]*keeperLink{},
 		roster: func() []fsm.Gateway { return o.Tables.Topology().Gateways },
 	}
-	s.searches = &coalescer[fsm.DeviceKey, fleet.Whereabouts]{
-		running: &s.running, maxCalls: maxSearches, maxWeight: fleet.MaxLocateKeys,
-		call: func(keys []fsm.DeviceKey) []fleet.Whereabouts { return o.Locate(life, keys) },
+	s.searches = &rpc.Batcher[fsm.DeviceKey, fleet.Whereabouts]{
+		Go: s.running.Go, MaxCalls: maxSearches, MaxWeight: fleet.MaxLocateKeys, Interval: callInterval, Patience: searchPatience,
+		Call: func(keys []fsm.DeviceKey) []fleet.Whereabouts { return o.Locate(life, keys) },
 	}
 	return s
 }

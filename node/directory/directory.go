@@ -17,15 +17,6 @@ import (
 // StreamName is the name under which [Directory.ServeStream] is reached.
 const StreamName = "directory"
 
-// Names of the calls between gateways.
-const (
-	callPing     = "directory-ping"
-	callHolders  = "directory-holders"
-	callLoss     = "directory-loss"
-	callAdopt    = "directory-adopt"
-	callFarewell = "directory-farewell"
-)
-
 // Network reaches the gateways of the roster. *peer.Peer is one.
 type Network interface {
 	Ask(ctx context.Context, id fsm.GatewayID, call string, request []byte) ([]byte, error)
@@ -102,17 +93,6 @@ func (d *Directory) Open(o Options) {
 	d.activateIfAllowed()
 }
 
-// Calls returns what other gateways may ask this one.
-func (d *Directory) Calls() map[string]Call {
-	return map[string]Call{
-		callPing:     answerWith(func(struct{}) uint64 { return d.publisher.epoch }),
-		callHolders:  answerWith(d.partition.listHolders),
-		callLoss:     answerWith(d.partition.describeLoss),
-		callAdopt:    answerWith(d.answerAdopt),
-		callFarewell: answerWith(d.answerFarewell),
-	}
-}
-
 // ServeStream takes in the sessions of another gateway until the stream or Run ends. It closes conn.
 func (d *Directory) ServeStream(from fsm.GatewayID, conn net.Conn) {
 	d.partition.serveHolder(d.life, from, conn)
@@ -187,7 +167,7 @@ func (d *Directory) FindHolders(ctx context.Context, key fsm.DeviceKey) (holders
 	if d.Suspects(owner) {
 		return nil, ""
 	}
-	holders, err := askGateway[[]fsm.GatewayID](ctx, d.options.Network, owner, callHolders, key)
+	holders, err := holdersCall.Ask(ctx, d.options.Network, owner, key)
 	if err != nil {
 		return nil, owner
 	}

@@ -107,7 +107,7 @@ func (l *lossReporter) run(ctx context.Context, started time.Time) {
 func (l *lossReporter) reportLoss(ctx context.Context, v *view, lost fsm.GatewayID, at time.Time) bool {
 	sum, views := loss{View: hashGateway(lost)}, map[uint64]bool{}
 	for _, id := range v.ids {
-		r, err := askGateway[lossReply](ctx, l.Network, id, callLoss, lost)
+		r, err := lossCall.Ask(ctx, l.Network, id, lost)
 		if err != nil || !r.Settled {
 			return false
 		}

@@ -124,7 +124,7 @@ func (ms *members) refreshView(ctx context.Context, running *sync.WaitGroup) *vi
 }
 
 func (ms *members) pingGateway(ctx context.Context, id fsm.GatewayID) {
-	epoch, err := askGateway[uint64](ctx, ms.Network, id, callPing, struct{}{})
+	epoch, err := pingCall.Ask(ctx, ms.Network, id, struct{}{})
 	ms.update(id, func(m *member) {
 		m.pinging, m.silent, m.suspected = false, true, true
 		if err == nil && epoch != m.stopped {

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -41,7 +40,7 @@ func (p *presence) loadState() (crashed bool) {
 	var state savedState
 	b, err := os.ReadFile(filepath.Join(p.DataDir, stateFile))
 	if err == nil {
-		err = decode(b, &state)
+		err = codec.Unmarshal(b, &state)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		state.Stopped = true
@@ -89,7 +88,7 @@ func (p *presence) handOverDepartures(ctx context.Context, others []fsm.GatewayI
 	})
 	for len(list) > 0 && len(others) > 0 {
 		n := countFitting(list)
-		if taken, _ := askGateway[bool](ctx, p.Network, others[0], callAdopt, list[:n]); taken {
+		if taken, _ := adoptCall.Ask(ctx, p.Network, others[0], list[:n]); taken {
 			list = list[n:]
 		} else {
 			others = others[1:]
@@ -137,11 +136,7 @@ func (d *Directory) Leave(ctx context.Context) {
 	if p.presence != nil {
 		bye.HandedOver = p.presence.handOverDepartures(ctx, slices.DeleteFunc(slices.Clone(others), d.Suspects))
 	}
-	var told sync.WaitGroup
-	defer told.Wait()
-	for _, id := range others { // a gateway that misses the farewell reports a crash
-		told.Go(func() { _, _ = askGateway[struct{}](ctx, p.Network, id, callFarewell, bye) })
-	}
+	farewellCall.AskEach(ctx, p.Network, others, bye) // a gateway that misses the farewell reports a crash
 }
 
 func (d *Directory) answerFarewell(f farewell) struct{} {

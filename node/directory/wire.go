@@ -5,13 +5,10 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"sync"
 	"time"
-
-	"github.com/fxamacker/cbor/v2"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/session"
@@ -198,46 +195,4 @@ func signal(c chan struct{}) {
 	case c <- struct{}{}:
 	default:
 	}
-}
-
-// Call answers a question of another gateway.
-type Call = func(ctx context.Context, request []byte) ([]byte, error)
-
-// decode reads CBOR whose texts may come from devices, and need not be UTF-8.
-func decode(b []byte, v any) error {
-	mode, err := cbor.DecOptions{UTF8: cbor.UTF8DecodeInvalid, MaxArrayElements: 1 << 30}.DecMode()
-	if err != nil {
-		return err
-	}
-	return mode.Unmarshal(b, v)
-}
-
-func answerWith[Request, Reply any](f func(Request) Reply) Call {
-	return func(_ context.Context, b []byte) ([]byte, error) {
-		var request Request
-		if err := decode(b, &request); err != nil {
-			return nil, fsm.NewError(fsm.CodeInvalid, "", "the request cannot be decoded")
-		}
-		return cbor.Marshal(f(request))
-	}
-}
-
-// answerWait limits every call.
-const answerWait = time.Second
-
-func askGateway[Reply any](ctx context.Context, n Network, id fsm.GatewayID, call string, request any) (Reply, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerWait)
-	defer cancel()
-	var reply Reply
-	b, err := cbor.Marshal(request)
-	if err == nil {
-		b, err = n.Ask(ctx, id, call, b)
-	}
-	if err == nil {
-		err = decode(b, &reply)
-	}
-	if err != nil {
-		return reply, fmt.Errorf("call %s: %w", call, err)
-	}
-	return reply, nil
 }

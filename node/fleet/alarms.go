@@ -4,8 +4,11 @@ import (
 	"context"
 
 	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer"
 )
+
+var alarmsCall = rpc.Method[alarmsRequest, alarmsReply]{Name: "alarms"}
 
 type alarmsRequest struct {
 	Failures bool `cbor:"1,keyasint,omitempty"` // older releases ignore it
@@ -37,12 +40,12 @@ func (f *Fleet) answerAlarms(_ context.Context, r alarmsRequest) (out alarmsRepl
 
 // ListAlarms implements api.Alarms.
 func (f *Fleet) ListAlarms(ctx context.Context) client.AlarmList {
-	answers, missing := askAll[alarmsReply](ctx, &f.gateways, callAlarms, alarmsRequest{})
-	topo, out := f.tables.Topology(), client.AlarmList{Items: []client.GatewayAlarm{}, Coverage: coverage(missing)}
+	answers, missing := alarmsCall.AskAll(ctx, &f.gateways, alarmsRequest{})
+	topo, out := f.tables.Topology(), client.AlarmList{Items: []client.GatewayAlarm{}, Coverage: rpc.Coverage(missing)}
 	for _, a := range answers {
-		for _, x := range a.reply.Alarms {
-			j := client.GatewayAlarm{Gateway: string(a.gateway), Alarm: client.Alarm{Name: x.Name, Text: x.Text, Remedy: peer.Alarm(x).Remedy()}}
-			if g, ok := topo.Gateway(a.gateway); ok {
+		for _, x := range a.Reply.Alarms {
+			j := client.GatewayAlarm{Gateway: string(a.Gateway), Alarm: client.Alarm{Name: x.Name, Text: x.Text, Remedy: peer.Alarm(x).Remedy()}}
+			if g, ok := topo.Gateway(a.Gateway); ok {
 				j.GatewayName = g.Name
 			}
 			out.Items = append(out.Items, j)
@@ -50,6 +53,3 @@ func (f *Fleet) ListAlarms(ctx context.Context) client.AlarmList {
 	}
 	return out
 }
-
-// noAlarms is for a Fleet without a peer.
-func noAlarms() []peer.Alarm { return nil }

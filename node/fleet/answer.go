@@ -7,17 +7,20 @@ import (
 	"fmt"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/proxy"
 )
 
 // Limits of one answer about this gateway's sessions.
 const (
-	maxPage      = 1000      // sessions
-	maxPageBytes = 512 << 10 // of their texts; a client identifier may have 64 KiB
-	maxScan      = 64_000    // sessions that one search by digest looks at
-	scanStep     = 1000      // sessions that it copies at a time
-	digestBytes  = 12        // of one session: hash and place
+	maxPage      = rpc.MaxItems // sessions
+	maxPageBytes = 512 << 10    // of their texts; a client identifier may have 64 KiB
+	maxScan      = 64_000       // sessions that one search by digest looks at
+	scanStep     = 1000         // sessions that it copies at a time
+	digestBytes  = 12           // of one session: hash and place
 )
+
+var listCall = rpc.Method[listRequest, listReply]{Name: "sessions-list"}
 
 // listRequest asks a gateway for a page of its sessions. With Salt it asks for digests instead, and with Salt and Hashes for the sessions
 // that have one of these hashes.

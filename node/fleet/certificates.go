@@ -7,10 +7,13 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 )
 
 // maxCertificates bounds those that one gateway names: a bundle of authorities may have hundreds.
 const maxCertificates = 100
+
+var certificatesCall = rpc.Method[rpc.None, certificatesReply]{Name: "certificates"}
 
 type certificatesReply struct {
 	Certificates []certificate `cbor:"1,keyasint,omitempty"`
@@ -22,11 +25,6 @@ type certificate struct {
 	File    string `cbor:"2,keyasint,omitempty"`
 	Subject string `cbor:"3,keyasint,omitempty"`
 	End     int64  `cbor:"4,keyasint"` // Unix seconds
-}
-
-// TellCertificates sets where the certificates of this gateway are. It must be called before the peer opens.
-func (f *Fleet) TellCertificates(certificates func() []client.Certificate) {
-	f.certificates = certificates
 }
 
 func (f *Fleet) answerCertificates(context.Context, struct{}) (out certificatesReply, _ error) {
@@ -45,15 +43,15 @@ func firstToEnd(a, b client.Certificate) int { return a.NotAfter.Compare(b.NotAf
 
 // ListCertificates implements api.Certificates.
 func (f *Fleet) ListCertificates(ctx context.Context) client.CertificateList {
-	answers, missing := askAll[certificatesReply](ctx, &f.gateways, callCertificates, struct{}{})
-	topo, out := f.tables.Topology(), client.CertificateList{Items: []client.Certificate{}, Coverage: coverage(missing)}
+	answers, missing := certificatesCall.AskAll(ctx, &f.gateways, struct{}{})
+	topo, out := f.tables.Topology(), client.CertificateList{Items: []client.Certificate{}, Coverage: rpc.Coverage(missing)}
 	for _, a := range answers {
 		name := ""
-		if g, ok := topo.Gateway(a.gateway); ok {
+		if g, ok := topo.Gateway(a.Gateway); ok {
 			name = g.Name
 		}
-		for _, c := range a.reply.Certificates {
-			out.Items = append(out.Items, client.Certificate{Gateway: string(a.gateway), GatewayName: name, Use: c.Use, File: c.File, Subject: c.Subject, NotAfter: time.Unix(c.End, 0).UTC()})
+		for _, c := range a.Reply.Certificates {
+			out.Items = append(out.Items, client.Certificate{Gateway: string(a.Gateway), GatewayName: name, Use: c.Use, File: c.File, Subject: c.Subject, NotAfter: time.Unix(c.End, 0).UTC()})
 		}
 	}
 	slices.SortStableFunc(out.Items, func(a, b client.Certificate) int {

@@ -6,8 +6,11 @@ import (
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/proxy"
 )
+
+var closeCall = rpc.Method[closeRequest, closeReply]{Name: "sessions-close"}
 
 // closeRequest asks a gateway to close the sessions IDs of Epoch, or all sessions of Key.
 type closeRequest struct {
@@ -28,11 +31,11 @@ func (f *Fleet) CloseSessions(ctx context.Context, o api.CloseSessions) (client.
 	if o.ID != "" {
 		return f.closeOne(ctx, o)
 	}
-	answers, missing := askAll[closeReply](ctx, &f.gateways, callClose, closeRequest{Key: []byte(o.Key), Mode: o.Mode})
-	out := client.ClosedSessions{Coverage: coverage(missing)}
+	answers, missing := closeCall.AskAll(ctx, &f.gateways, closeRequest{Key: []byte(o.Key), Mode: o.Mode})
+	out := client.ClosedSessions{Coverage: rpc.Coverage(missing)}
 	for _, a := range answers {
-		out.Closed += len(a.reply.IDs)
-		out.More = out.More || a.reply.More
+		out.Closed += len(a.Reply.IDs)
+		out.More = out.More || a.Reply.More
 	}
 	return out, nil
 }
@@ -42,11 +45,11 @@ func (f *Fleet) closeOne(ctx context.Context, o api.CloseSessions) (client.Close
 	if !ok || id.number == 0 {
 		return client.ClosedSessions{}, noSession()
 	}
-	r, err := ask[closeReply](ctx, &f.gateways, id.gateway, callClose, closeRequest{Epoch: id.epoch, IDs: []uint64{id.number}, Mode: o.Mode})
+	r, err := closeCall.Ask(ctx, &f.gateways, id.gateway, closeRequest{Epoch: id.epoch, IDs: []uint64{id.number}, Mode: o.Mode})
 	if err == nil && len(r.IDs) == 0 {
 		err = noSession()
 	}
-	return client.ClosedSessions{Closed: len(r.IDs)}, err
+	return client.ClosedSessions{Closed: len(r.IDs)}, convertError(err)
 }
 
 func noSession() error { return fsm.NewError(fsm.CodeNotFound, "session", "no such session") }

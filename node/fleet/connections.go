@@ -8,8 +8,11 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 )
+
+var connectionsCall = rpc.Method[connectionsRequest, connectionsReply]{Name: "connections"}
 
 // connectionsRequest asks a gateway what it remembers of devices. With By it asks for counts.
 type connectionsRequest struct {
@@ -172,17 +175,17 @@ func (f *Fleet) ListConnections(ctx context.Context, q api.ConnectionQuery) clie
 	if q.All {
 		return f.listAllConnections(ctx, &q)
 	}
-	answers, missing := askAll[connectionsReply](ctx, &f.gateways, callConnections, newConnectionsRequest(&q))
-	topo, out := f.tables.Topology(), client.ConnectionList{Items: []client.Connection{}, Coverage: coverage(missing)}
+	answers, missing := connectionsCall.AskAll(ctx, &f.gateways, newConnectionsRequest(&q))
+	topo, out := f.tables.Topology(), client.ConnectionList{Items: []client.Connection{}, Coverage: rpc.Coverage(missing)}
 	for _, a := range answers {
-		out.More = out.More || a.reply.More
+		out.More = out.More || a.Reply.More
 		name := ""
-		if g, ok := topo.Gateway(a.gateway); ok {
+		if g, ok := topo.Gateway(a.Gateway); ok {
 			name = g.Name
 		}
-		for i := range a.reply.Entries {
-			j := a.reply.Entries[i].json()
-			j.Gateway, j.GatewayName = string(a.gateway), name
+		for i := range a.Reply.Entries {
+			j := a.Reply.Entries[i].json()
+			j.Gateway, j.GatewayName = string(a.Gateway), name
 			out.Items = append(out.Items, j)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 )
 
@@ -26,22 +27,22 @@ func scanEntries(log *connlog.Log, f connlog.Filter, from uint64, limit int) (ou
 func (f *Fleet) listAllConnections(ctx context.Context, q *api.ConnectionQuery) client.ConnectionList {
 	request := newConnectionsRequest(q)
 	request.Scan, request.From = true, q.From
-	answers, missing := askAll[connectionsReply](ctx, &f.gateways, callConnections, request)
-	out := client.ConnectionList{Items: []client.Connection{}, Coverage: coverage(missing)}
+	answers, missing := connectionsCall.AskAll(ctx, &f.gateways, request)
+	out := client.ConnectionList{Items: []client.Connection{}, Coverage: rpc.Coverage(missing)}
 	var end uint64
 	for _, a := range answers {
-		if next := a.reply.Next; next != 0 && (end == 0 || next < end) {
+		if next := a.Reply.Next; next != 0 && (end == 0 || next < end) {
 			end, out.NextCursor = next, strconv.FormatUint(next, 10)
 		}
 	}
 	for _, a := range answers {
-		out.More = out.More || a.reply.More
-		g, _ := f.tables.Topology().Gateway(a.gateway)
-		for _, c := range a.reply.Entries {
+		out.More = out.More || a.Reply.More
+		g, _ := f.tables.Topology().Gateway(a.Gateway)
+		for _, c := range a.Reply.Entries {
 			e := connlog.Entry{Key: string(c.Key), ClientID: string(c.ClientID), Source: c.Source}
 			if at := e.Position(); at >= q.From && (end == 0 || at < end) {
 				j := c.json()
-				j.Gateway, j.GatewayName = string(a.gateway), g.Name
+				j.Gateway, j.GatewayName = string(a.Gateway), g.Name
 				out.Items = append(out.Items, j)
 			}
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 )
 
@@ -71,14 +72,14 @@ func (s *groupSums) addReply(reply *connectionsReply) {
 
 // CountConnections implements api.ConnectionLog. A device counts once in a group, however many gateways it tried.
 func (f *Fleet) CountConnections(ctx context.Context, q api.ConnectionQuery, by string) client.ConnectionCounts {
-	ctx, cancel := context.WithTimeout(ctx, queryWait)
+	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
 	defer cancel()
 	sums := groupSums{byValue: map[string]*groupSum{}}
-	missing := f.each(ctx, f.roster(), func(ctx context.Context, id fsm.GatewayID) error {
+	missing := rpc.Each(ctx, f.gateways.Roster(), func(ctx context.Context, id fsm.GatewayID) error {
 		request := newConnectionsRequest(&q)
 		request.By, request.Scan = by, true
 		for {
-			reply, err := ask[connectionsReply](ctx, &f.gateways, id, callConnections, request)
+			reply, err := connectionsCall.Ask(ctx, &f.gateways, id, request)
 			if err != nil {
 				return err
 			}
@@ -89,7 +90,7 @@ func (f *Fleet) CountConnections(ctx context.Context, q api.ConnectionQuery, by 
 		}
 	})
 	out := client.ConnectionCounts{
-		By: by, Groups: []client.ConnectionGroup{}, Approximate: sums.approximate, Coverage: coverage(missing),
+		By: by, Groups: []client.ConnectionGroup{}, Approximate: sums.approximate, Coverage: rpc.Coverage(missing),
 	}
 	for _, sum := range sums.byValue {
 		slices.Sort(sum.hashes)

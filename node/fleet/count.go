@@ -8,11 +8,17 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/proxy"
 )
 
 // countWait is for all answers to a count. Listings wait for it, so a gateway that is slow counts as missing.
 const countWait = time.Second
+
+// countCall has its own limit, because the reply has one small element for each node.
+var countCall = rpc.Method[rpc.None, countReply]{
+	Name: "sessions-count", Codec: rpc.NewCBOR(fsm.MaxClusters * fsm.MaxClusterNodes),
+}
 
 // countReply has the number of sessions on each node.
 type countReply struct {
@@ -39,8 +45,8 @@ func (f *Fleet) answerCount(context.Context, struct{}) (countReply, error) {
 func (f *Fleet) ClusterSessions(ctx context.Context) (sessions map[fsm.ClusterID]int, counted int) {
 	ctx, cancel := context.WithTimeout(ctx, countWait)
 	defer cancel()
-	answers, missing := askAll[countReply](ctx, &f.gateways, callCount, struct{}{})
-	if slices.ContainsFunc(missing, f.isAlive) {
+	answers, missing := countCall.AskAll(ctx, &f.gateways, struct{}{})
+	if slices.ContainsFunc(missing, f.gateways.Alive) {
 		return nil, 0
 	}
 	sessions = map[fsm.ClusterID]int{}
@@ -48,7 +54,7 @@ func (f *Fleet) ClusterSessions(ctx context.Context) (sessions map[fsm.ClusterID
 		sessions[c.ID] = 0
 	}
 	for _, a := range answers {
-		for _, n := range a.reply.Nodes {
+		for _, n := range a.Reply.Nodes {
 			sessions[n.Cluster] += n.Sessions
 		}
 	}
@@ -59,16 +65,16 @@ func (f *Fleet) ClusterSessions(ctx context.Context) (sessions map[fsm.ClusterID
 func (f *Fleet) CountSessions(ctx context.Context) client.SessionCounts {
 	ctx, cancel := context.WithTimeout(ctx, countWait)
 	defer cancel()
-	answers, missing := askAll[countReply](ctx, &f.gateways, callCount, struct{}{})
-	out := client.SessionCounts{Gateways: []client.GatewaySessions{}, Nodes: []client.NodeSessions{}, Coverage: coverage(missing)}
+	answers, missing := countCall.AskAll(ctx, &f.gateways, struct{}{})
+	out := client.SessionCounts{Gateways: []client.GatewaySessions{}, Nodes: []client.NodeSessions{}, Coverage: rpc.Coverage(missing)}
 	nodes := map[proxy.Place]int{}
 	for _, a := range answers {
 		sum := 0
-		for _, n := range a.reply.Nodes {
+		for _, n := range a.Reply.Nodes {
 			nodes[proxy.Place{Cluster: n.Cluster, Node: n.Node}] += n.Sessions
 			sum += n.Sessions
 		}
-		out.Gateways = append(out.Gateways, client.GatewaySessions{ID: string(a.gateway), Sessions: sum})
+		out.Gateways = append(out.Gateways, client.GatewaySessions{ID: string(a.Gateway), Sessions: sum})
 		out.Sessions += sum
 	}
 	topo := f.tables.Topology()

@@ -6,10 +6,11 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 )
 
-// callDepartures hands over devices that left a gateway that stops.
-const callDepartures = "departures"
+// departuresCall hands over devices that left a gateway that stops.
+var departuresCall = rpc.Method[departures, rpc.None]{Name: "departures"}
 
 type departures struct {
 	List []byte `cbor:"1,keyasint"` // as the webhook writes it
@@ -31,15 +32,15 @@ func (f *Fleet) answerDepartures(_ context.Context, r departures) (struct{}, err
 // PassDepartures hands devices that left this gateway to the first other one that takes them.
 func (f *Fleet) PassDepartures(ctx context.Context, self fsm.GatewayID, list []byte) error {
 	var failure error
-	for _, id := range f.roster() {
+	for _, id := range f.gateways.Roster() {
 		if id == self {
 			continue
 		}
-		_, err := ask[struct{}](ctx, &f.gateways, id, callDepartures, departures{list})
+		_, err := departuresCall.Ask(ctx, &f.gateways, id, departures{list})
 		if err == nil {
 			return nil
 		}
-		failure = err
+		failure = convertError(err)
 	}
 	return cmp.Or(failure, api.ErrUnreachable)
 }

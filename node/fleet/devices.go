@@ -10,15 +10,14 @@ import (
 	"sync"
 	"time"
 
-	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/proxy"
 	"github.com/turnout-mqtt/turnout/proxy/route"
 )
 
 const (
-	callDevices = "devices"
 	// devicesWait is for the answers about a batch of devices. A move of 20 000 devices a second asks five times a second.
 	devicesWait = 500 * time.Millisecond
 	// silentPause is for how long a gateway is not asked about devices again after it did not answer. Most of the time it has stopped, and its sessions
@@ -46,6 +45,8 @@ type DeviceState struct {
 	// Unsure says that a gateway gave no answer and is not known to have stopped. It may have a session of the device.
 	Unsure bool
 }
+
+var devicesCall = rpc.Method[devicesRequest, devicesReply]{Name: "devices"}
 
 // devicesRequest asks a gateway about devices. Keys and places are packed, because there are thousands in each batch.
 type devicesRequest struct {
@@ -155,7 +156,7 @@ func (s *silence) noteOutcome(id fsm.GatewayID, err error, asked time.Time) (uns
 		return true
 	}
 	g := silentGateway{until: asked.Add(silentPause)}
-	if time.Since(asked) <= devicesWait/2 && !errors.Is(err, api.ErrUnreachable) {
+	if time.Since(asked) <= devicesWait/2 && !errors.Is(err, peer.ErrUnreachable) {
 		return true // it refused the request or its answer was unusable, which does not show that it has stopped
 	}
 	if time.Since(asked) > devicesWait/2 {
@@ -193,12 +194,6 @@ func countFittingKeys(keys []fsm.DeviceKey) int {
 	return len(keys)
 }
 
-// isAlive reports whether gossip shows a gateway as running.
-func (f *Fleet) isAlive(id fsm.GatewayID) bool {
-	gossip, ok := f.asker.(interface{ Alive(fsm.GatewayID) bool })
-	return ok && gossip.Alive(id)
-}
-
 // askForDevices is FindDevices for keys that fit into one call. full says that an answer had maxRefusals refusals.
 func (f *Fleet) askForDevices(
 	ctx context.Context, keys []fsm.DeviceKey, since time.Duration,
@@ -212,7 +207,7 @@ func (f *Fleet) askForDevices(
 	now := time.Now()
 	var ids []fsm.GatewayID
 	unsure := false
-	for _, id := range f.roster() {
+	for _, id := range f.gateways.Roster() {
 		if g := f.silent.find(id); now.Before(g.until) {
 			missing, unsure = append(missing, id), unsure || g.isSlow()
 		} else {
@@ -222,8 +217,8 @@ func (f *Fleet) askForDevices(
 	states = make([]DeviceState, len(keys))
 	last := make([]int64, len(keys)) // refusal
 	var mu sync.Mutex                // guards both, unsure and full
-	failed := f.each(ctx, ids, func(ctx context.Context, id fsm.GatewayID) error {
-		reply, err := ask[devicesReply](ctx, &f.gateways, id, callDevices, request)
+	failed := rpc.Each(ctx, ids, func(ctx context.Context, id fsm.GatewayID) error {
+		reply, err := devicesCall.Ask(ctx, &f.gateways, id, request)
 		mu.Lock()
 		defer mu.Unlock()
 		// A caller that gives up learns nothing about the gateway.
@@ -247,7 +242,7 @@ func (f *Fleet) askForDevices(
 		}
 		return nil
 	})
-	if missing = append(missing, failed...); unsure || slices.ContainsFunc(missing, f.isAlive) {
+	if missing = append(missing, failed...); unsure || slices.ContainsFunc(missing, f.gateways.Alive) {
 		for i := range states {
 			states[i].Unsure = len(states[i].Places) == 0
 		}

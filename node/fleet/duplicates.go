@@ -13,6 +13,7 @@ import (
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 )
 
 // searchWait limits a whole search for duplicates, including the closing of the older sessions.
@@ -41,7 +42,7 @@ func (f *Fleet) FindDuplicates(ctx context.Context, q api.DuplicateQuery) client
 	}
 	topo := f.tables.Topology()
 	out := client.Duplicates{
-		Pairs: make([]client.Duplicate, len(pairs)), DryRun: q.DryRun, More: s.more, Coverage: coverage(slices.Sorted(maps.Keys(s.missing))),
+		Pairs: make([]client.Duplicate, len(pairs)), DryRun: q.DryRun, More: s.more, Coverage: rpc.Coverage(slices.Sorted(maps.Keys(s.missing))),
 	}
 	for i, p := range pairs {
 		out.Pairs[i] = client.Duplicate{Newer: p.newer.json(topo, p.newer.id), Older: p.older.json(topo, p.older.id), Closed: p.closed}
@@ -54,7 +55,7 @@ func (f *Fleet) FindDuplicates(ctx context.Context, q api.DuplicateQuery) client
 
 // search is one search for duplicates.
 type search struct {
-	*gateways
+	gateways   *rpc.Gateways
 	maxDigests int
 	salt       []byte
 	missing    map[fsm.GatewayID]bool // did not answer, or not to the end
@@ -71,7 +72,7 @@ func (s *search) findPairs(ctx context.Context, limit int) (pairs []pair) {
 		hashes := s.candidates(ctx, wanted)
 		unseen := s.more
 		s.more = false
-		pairs = append(pairs, planDuplicates(s.tables.Topology(), s.exact(ctx, hashes))...)
+		pairs = append(pairs, planDuplicates(s.gateways.Tables.Topology(), s.exact(ctx, hashes))...)
 		if s.more || !unseen || len(hashes) == 0 || len(pairs) >= limit {
 			s.more = s.more || unseen
 			return pairs
@@ -87,10 +88,10 @@ var errFull = errors.New("no room for more")
 
 // scan asks every gateway for all its pages and calls take for each page, one at a time. An error of take stops the reading of that gateway.
 func (s *search) scan(ctx context.Context, r listRequest, take func(fsm.GatewayID, listReply) error) {
-	missing := s.each(ctx, s.roster(), func(ctx context.Context, id fsm.GatewayID) error {
+	missing := rpc.Each(ctx, s.gateways.Roster(), func(ctx context.Context, id fsm.GatewayID) error {
 		r := r
 		for {
-			reply, err := ask[listReply](ctx, s.gateways, id, callList, r)
+			reply, err := listCall.Ask(ctx, s.gateways, id, r)
 			if err != nil {
 				return err
 			}
@@ -188,14 +189,14 @@ func (s *search) close(ctx context.Context, pairs []pair, mode fsm.CloseMode) {
 		gateway := pairs[i].older.id.gateway
 		orders[gateway] = append(orders[gateway], &pairs[i])
 	}
-	s.miss(s.each(ctx, slices.Sorted(maps.Keys(orders)), func(ctx context.Context, gateway fsm.GatewayID) error {
+	s.miss(rpc.Each(ctx, slices.Sorted(maps.Keys(orders)), func(ctx context.Context, gateway fsm.GatewayID) error {
 		byEpoch := map[uint32][]uint64{} // one, unless the gateway restarted during the search
 		for _, p := range orders[gateway] {
 			byEpoch[p.older.id.epoch] = append(byEpoch[p.older.id.epoch], p.older.id.number)
 		}
 		for epoch, all := range byEpoch {
 			for ids := range slices.Chunk(all, maxPage) {
-				r, err := ask[closeReply](ctx, s.gateways, gateway, callClose, closeRequest{Epoch: epoch, IDs: ids, Mode: mode, Duplicate: true})
+				r, err := closeCall.Ask(ctx, s.gateways, gateway, closeRequest{Epoch: epoch, IDs: ids, Mode: mode, Duplicate: true})
 				if err != nil {
 					return err
 				}

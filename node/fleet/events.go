@@ -7,8 +7,11 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 )
+
+var eventsCall = rpc.Method[eventsRequest, eventsReply]{Name: "events"}
 
 // eventsRequest asks a gateway for its events after a number.
 type eventsRequest struct {

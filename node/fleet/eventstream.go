@@ -132,7 +132,7 @@ func (s *eventStream) ask(ctx context.Context, id fsm.GatewayID, after uint64) {
 	r := newEventsRequest(&s.query)
 	r.After = after
 	for {
-		reply, err := ask[eventsReply](ctx, &s.gateways, id, callEvents, r)
+		reply, err := eventsCall.Ask(ctx, &s.gateways, id, r)
 		pause := eventsPause
 		if err == nil {
 			r.After = reply.Last

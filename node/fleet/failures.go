@@ -8,8 +8,11 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/proxy"
 )
+
+var failuresCall = rpc.Method[failuresRequest, failuresReply]{Name: "node-failures"}
 
 // failuresRequest asks a gateway which nodes of a cluster it cannot use.
 type failuresRequest struct {
@@ -60,11 +63,11 @@ func (f *Fleet) NodeFailures() []client.NodeFailure {
 
 // ListNodeFailures implements api.NodeFailures.
 func (f *Fleet) ListNodeFailures(ctx context.Context, cluster fsm.ClusterID) client.NodeFailureList {
-	answers, missing := askAll[failuresReply](ctx, &f.gateways, callFailures, failuresRequest{Cluster: cluster})
-	topo, out := f.tables.Topology(), client.NodeFailureList{Items: []client.NodeFailure{}, Coverage: coverage(missing)}
+	answers, missing := failuresCall.AskAll(ctx, &f.gateways, failuresRequest{Cluster: cluster})
+	topo, out := f.tables.Topology(), client.NodeFailureList{Items: []client.NodeFailure{}, Coverage: rpc.Coverage(missing)}
 	for _, a := range answers {
-		for _, x := range a.reply.Failures {
-			if j, ok := x.json(topo, a.gateway); ok {
+		for _, x := range a.Reply.Failures {
+			if j, ok := x.json(topo, a.Gateway); ok {
 				out.Items = append(out.Items, j)
 			}
 		}

@@ -2,13 +2,15 @@ package fleet
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/binary"
+	"errors"
+	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
+	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/series"
 	"github.com/turnout-mqtt/turnout/node/traffic"
@@ -18,22 +20,10 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/health"
 )
 
-// Names of the calls between gateways, see [peer.Options].
-const (
-	callList     = "sessions-list"
-	callClose    = "sessions-close"
-	callCount    = "sessions-count"
-	callDrain    = "drain"
-	callFailures = "node-failures"
-	callAlarms   = "alarms"
+var drainCall = rpc.Method[rpc.None, rpc.None]{Name: "drain"}
 
-	callCertificates = "certificates"
-
-	callConnections = "connections"
-	callEvents      = "events"
-	callSeries      = "series"
-	callPulses      = "pulses"
-)
+// Asker sends a question to one gateway of the roster, which may be this one. *peer.Peer is one.
+type Asker = rpc.Asker
 
 // Entrance holds the sessions of this gateway and knows its broker nodes. *proxy.Gateway is one.
 type Entrance interface {
@@ -44,10 +34,28 @@ type Entrance interface {
 	Connections() *connlog.Log // may be nil
 }
 
+// Options are what a Fleet is made of. The fields after Drain may be nil.
+type Options struct {
+	Tables   *fsm.Tables
+	Asker    Asker
+	Mux      rpc.Mux // gets the calls that the Fleet answers
+	Entrance Entrance
+	Alarms   func() []peer.Alarm
+	Drain    func() // starts to drain this gateway
+
+	Certificates func() []client.Certificate
+	Pulses       func() []proxy.Pulse // this gateway's view of the clusters that have a standby
+	Monitor      *health.Monitor
+	Meter        *traffic.Meter
+	Directory    Directory
+	Upgrading    func(fsm.GatewayID) bool // reports whether a gateway is being upgraded in place
+}
+
 // Fleet asks all gateways, and answers the questions of the others for this one. It implements api.Sessions, api.NodeFailures, api.Alarms,
 // api.Certificates, api.ConnectionLog, api.Events, api.Series and api.Drainer.
 type Fleet struct {
-	gateways
+	gateways     rpc.Gateways
+	tables       *fsm.Tables
 	entrance     Entrance
 	drain        func() // starts to drain this gateway
 	alarms       func() []peer.Alarm
@@ -72,50 +80,55 @@ type Fleet struct {
 	moved    atomic.Uint64                // sessions that it has moved
 }
 
-// New returns a Fleet that can be asked once [Fleet.Connect] was called. drain starts to drain this gateway.
-func New(tables *fsm.Tables, drain func()) *Fleet {
-	var b [4]byte
-	rand.Read(b[:])
-	return &Fleet{
-		gateways: gateways{tables: tables, wait: answerWait}, drain: drain, alarms: noAlarms, epoch: binary.BigEndian.Uint32(b[:]) | 1, maxDigests: 1 << 20,
-		silent: silence{gateways: map[fsm.GatewayID]silentGateway{}},
+// Build returns a Fleet, and adds its calls to o.Mux.
+func Build(o Options) *Fleet {
+	f := &Fleet{
+		gateways: rpc.Gateways{Tables: o.Tables, Asker: o.Asker}, tables: o.Tables, entrance: o.Entrance, drain: o.Drain,
+		alarms: o.Alarms, certificates: o.Certificates, pulses: o.Pulses, monitor: o.Monitor, meter: o.Meter,
+		directory: o.Directory, epoch: rand.Uint32() | 1, maxDigests: 1 << 20,
+		silent: silence{excuses: o.Upgrading, gateways: map[fsm.GatewayID]silentGateway{}},
 		events: newEventRing(time.Now()), history: series.New(),
 	}
+	f.serveCalls(o.Mux)
+	return f
 }
 
-// Connect sets how other gateways are reached and where the sessions of this one are. It is a step of its own because the peer needs
-// [Fleet.Calls] first. It must be called before the peer opens.
-func (f *Fleet) Connect(asker Asker, entrance Entrance) { f.asker, f.entrance = asker, entrance }
-
-// TellAlarms sets where the alarms of this gateway are. It must be called before the peer opens.
-func (f *Fleet) TellAlarms(alarms func() []peer.Alarm) { f.alarms = alarms }
-
-// Calls returns what other gateways may ask this one.
-func (f *Fleet) Calls() map[string]peer.Call {
-	calls := map[string]peer.Call{
-		callDrain:    answerWith(f.answerDrain),
-		callFailures: answerWith(f.answerFailures), callAlarms: answerWith(f.answerAlarms),
-		callConnections: answerWith(answerWhenWhole(f, f.answerConnections)),
-		callEvents:      answerWith(answerWhenWhole(f, f.answerEvents)), callSeries: answerWith(f.answerSeries),
-		callDepartures: answerWith(f.answerDepartures), callFarewell: answerWith(f.answerFarewell),
-		callRank:         answerWith(answerWhenWhole(f, f.answerRank)),
-		callPeaks:        answerWith(f.answerPeaks),
-		callEvidence:     answerWith(f.answerEvidence),
-		callCertificates: answerWith(f.answerCertificates), callPulses: answerWith(f.answerPulses),
-	}
+func (f *Fleet) serveCalls(mux rpc.Mux) {
+	drainCall.Serve(mux, f.answerDrain)
+	failuresCall.Serve(mux, f.answerFailures)
+	alarmsCall.Serve(mux, f.answerAlarms)
+	certificatesCall.Serve(mux, f.answerCertificates)
+	pulsesCall.Serve(mux, f.answerPulses)
+	evidenceCall.Serve(mux, f.answerEvidence)
+	connectionsCall.Serve(mux, answerWhenWhole(f, f.answerConnections))
+	rankCall.Serve(mux, answerWhenWhole(f, f.answerRank))
 	for _, c := range f.listSessionCalls() {
-		c.addTo(calls)
+		c.serve(mux)
 	}
-	return calls
+
+	eventsCall.Serve(mux, answerWhenWhole(f, f.answerEvents))
+	seriesCall.Serve(mux, f.answerSeries)
+	peaksCall.Serve(mux, f.answerPeaks)
+
+	departuresCall.Serve(mux, f.answerDepartures)
+	farewellCall.Serve(mux, f.answerFarewell)
 }
 
 // Drain implements api.Drainer.
 func (f *Fleet) Drain(ctx context.Context, id fsm.GatewayID) error {
-	_, err := ask[struct{}](ctx, &f.gateways, id, callDrain, struct{}{})
+	_, err := askForAPI(ctx, drainCall, &f.gateways, id)
 	return err
 }
 
 func (f *Fleet) answerDrain(context.Context, struct{}) (struct{}, error) {
 	f.drain()
 	return struct{}{}, nil
+}
+
+// convertError returns the admin API's error for a gateway that cannot be reached. It leaves other errors as they are.
+func convertError(err error) error {
+	if errors.Is(err, peer.ErrUnreachable) {
+		return api.ErrUnreachable
+	}
+	return err
 }

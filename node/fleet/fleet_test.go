@@ -18,6 +18,7 @@ import (
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/proxy"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
@@ -433,7 +434,7 @@ func FuzzSessionCalls(f *testing.F) {
 		listRequest{Key: []byte("k"), Epoch: 1, After: 1 << 63, Limit: -5}, listRequest{Salt: []byte{1}, Parts: 3, Part: 7},
 		listRequest{Salt: []byte{1}, Hashes: []uint64{1, 2}}, closeRequest{IDs: []uint64{1, 2, 3}, Mode: fsm.ClosePlain}, closeRequest{Key: []byte("k"), Mode: 9},
 	} {
-		b, err := encode(r)
+		b, err := rpc.CBOR.Marshal(r)
 		if err != nil {
 			f.Fatal(err)
 		}

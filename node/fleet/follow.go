@@ -6,11 +6,12 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 )
 
-// callFarewell tells a gateway that another one stops and has passed on its devices.
-const callFarewell = "farewell"
+// farewellCall tells a gateway that another one stops and has passed on its devices.
+var farewellCall = rpc.Method[farewell, rpc.None]{Name: "farewell"}
 
 type farewell struct {
 	From fsm.GatewayID `cbor:"1,keyasint"`
@@ -27,7 +28,7 @@ type DeviceNews struct {
 
 // FollowDevices asks a gateway for the sessions that began and ended there after a position. Position 0 is the present.
 func (f *Fleet) FollowDevices(ctx context.Context, id fsm.GatewayID, after uint64) (DeviceNews, error) {
-	r, err := ask[eventsReply](ctx, &f.gateways, id, callEvents, eventsRequest{After: after, Types: []string{connlog.Connected.String(), connlog.Ended.String()}})
+	r, err := eventsCall.Ask(ctx, &f.gateways, id, eventsRequest{After: after, Types: []string{connlog.Connected.String(), connlog.Ended.String()}})
 	if err != nil {
 		return DeviceNews{}, err
 	}
@@ -50,7 +51,7 @@ func (f *Fleet) FollowDevices(ctx context.Context, id fsm.GatewayID, after uint6
 func (f *Fleet) EachSession(ctx context.Context, id fsm.GatewayID, each func(*connlog.Entry)) error {
 	r := listRequest{}
 	for {
-		page, err := ask[listReply](ctx, &f.gateways, id, callList, r)
+		page, err := listCall.Ask(ctx, &f.gateways, id, r)
 		if err != nil {
 			return err
 		}
@@ -83,14 +84,14 @@ func (f *Fleet) answerFarewell(_ context.Context, r farewell) (struct{}, error) 
 
 // SayFarewellTo keeps one gateway from reporting the silence of this one as a crash.
 func (f *Fleet) SayFarewellTo(ctx context.Context, id, self fsm.GatewayID) {
-	_, _ = ask[struct{}](ctx, &f.gateways, id, callFarewell, farewell{self})
+	_, _ = farewellCall.Ask(ctx, &f.gateways, id, farewell{self})
 }
 
 // SayFarewell tells all other gateways that this one stops and has passed on its devices.
 func (f *Fleet) SayFarewell(ctx context.Context, self fsm.GatewayID) {
 	var told sync.WaitGroup
 	defer told.Wait()
-	for _, id := range f.listKnown() {
+	for _, id := range f.gateways.Known() {
 		if id != self {
 			told.Go(func() { f.SayFarewellTo(ctx, id, self) })
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/proxy/application"
 	"github.com/turnout-mqtt/turnout/proxy/health"
 )
@@ -41,7 +42,7 @@ func TestSilentRunningGatewayIsNotEmpty(t *testing.T) {
 
 func TestEvidenceBeyondOneCall(t *testing.T) {
 	w := newTown(t, "a")
-	w.calls["a"][callEvidence] = answerWith(func(_ context.Context, request []byte) ([]byte, error) {
+	evidenceCall.Serve(w.calls["a"], func(_ context.Context, request []byte) ([]byte, error) {
 		var q health.Question
 		if err := cbor.Unmarshal(request, &q); err != nil {
 			return nil, err
@@ -50,7 +51,7 @@ func TestEvidenceBeyondOneCall(t *testing.T) {
 		for _, id := range q.Nodes {
 			r.Votes[id] = health.Answers
 		}
-		return encode(r)
+		return rpc.CBOR.Marshal(r)
 	})
 	var q health.Question
 	for i := range 30_000 {

@@ -8,6 +8,7 @@ import (
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 )
 
 // ListSessions implements api.Sessions. The sessions of one device are few, so all gateways are asked for them at once.
@@ -71,7 +72,7 @@ func (p *pager) add(gateway fsm.GatewayID, r listReply) {
 }
 
 func (p *pager) page(topo *fsm.Topology) client.SessionPage {
-	out := client.SessionPage{Items: make([]client.Session, len(p.items)), Coverage: coverage(p.missing)}
+	out := client.SessionPage{Items: make([]client.Session, len(p.items)), Coverage: rpc.Coverage(p.missing)}
 	for i := range p.items {
 		out.Items[i] = p.items[i].json(topo, p.items[i].id)
 	}
@@ -87,7 +88,7 @@ func (f *Fleet) listInTurn(ctx context.Context, q api.SessionQuery, p *pager) {
 	begin, asked := time.Now(), false
 	start := p.next
 	p.next = sessionID{}
-	for _, id := range f.roster() {
+	for _, id := range f.gateways.Roster() {
 		if id < start.gateway || q.Gateway != "" && id != q.Gateway {
 			continue
 		}
@@ -96,12 +97,12 @@ func (f *Fleet) listInTurn(ctx context.Context, q api.SessionQuery, p *pager) {
 			at = start
 		}
 		for {
-			if p.full() || asked && time.Since(begin) >= f.wait {
+			if p.full() || asked && time.Since(begin) >= rpc.DefaultTimeout {
 				p.next = at
 				return
 			}
 			asked = true
-			r, err := ask[listReply](ctx, &f.gateways, id, callList, listRequest{
+			r, err := listCall.Ask(ctx, &f.gateways, id, listRequest{
 				Key: []byte(q.Key), Cluster: q.Cluster, Node: q.Node, Epoch: at.epoch, After: at.number, Limit: q.Limit - len(p.items),
 			})
 			if err != nil || r.Next != 0 && r.Epoch == at.epoch && r.Next <= at.number { // the second would never end
@@ -119,13 +120,13 @@ func (f *Fleet) listInTurn(ctx context.Context, q api.SessionQuery, p *pager) {
 
 // listAtOnce asks all gateways at the same time. If more sessions match than fit, the page ends there and listInTurn goes on from its cursor.
 func (f *Fleet) listAtOnce(ctx context.Context, q api.SessionQuery, p *pager) {
-	answers, missing := askAll[listReply](ctx, &f.gateways, callList, listRequest{Key: []byte(q.Key), Cluster: q.Cluster, Node: q.Node, Limit: q.Limit})
+	answers, missing := listCall.AskAll(ctx, &f.gateways, listRequest{Key: []byte(q.Key), Cluster: q.Cluster, Node: q.Node, Limit: q.Limit})
 	p.missing = missing
 	for _, a := range answers {
-		if p.full() && len(a.reply.Sessions) > 0 {
-			p.next = sessionID{gateway: a.gateway}
+		if p.full() && len(a.Reply.Sessions) > 0 {
+			p.next = sessionID{gateway: a.Gateway}
 		} else {
-			p.add(a.gateway, a.reply)
+			p.add(a.Gateway, a.Reply)
 		}
 		if p.next != (sessionID{}) {
 			return

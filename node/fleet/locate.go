@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 )
 
 // A gateway that does not answer must not hold up a command.
@@ -25,9 +26,6 @@ type Directory interface {
 	Suspect(fsm.GatewayID)
 }
 
-// UseDirectory sets the directory for Locate. It must be called before the peer opens.
-func (f *Fleet) UseDirectory(d Directory) { f.directory = d }
-
 // Location is where a device is connected.
 type Location struct {
 	Cluster  fsm.ClusterID
@@ -44,7 +42,7 @@ func (f *Fleet) Locate(ctx context.Context, key fsm.DeviceKey) (at []Location, c
 	if f.directory != nil {
 		sessions, complete = f.searchWithDirectory(ctx, key)
 	} else {
-		sessions, complete = f.collectSessions(ctx, key, f.roster(), locateWait)
+		sessions, complete = f.collectSessions(ctx, key, f.gateways.Roster(), locateWait)
 	}
 	return listLocations(sessions), complete
 }
@@ -70,7 +68,7 @@ func (f *Fleet) searchWithDirectory(ctx context.Context, key fsm.DeviceKey) (ses
 		lastWait = locateWait // it may only be busy
 	}
 	var trusted, suspected []fsm.GatewayID
-	for _, ids := range [][]fsm.GatewayID{holders, f.roster()} {
+	for _, ids := range [][]fsm.GatewayID{holders, f.gateways.Roster()} {
 		trusted, suspected = nil, nil
 		for _, id := range ids {
 			if f.directory.Suspects(id) {
@@ -95,8 +93,8 @@ func (f *Fleet) collectSessions(
 	defer cancel()
 	var mu sync.Mutex // guards sessions and cut
 	cut := false
-	missing := f.each(ctx, ids, func(ctx context.Context, id fsm.GatewayID) error {
-		reply, err := ask[listReply](ctx, &f.gateways, id, callList, listRequest{Key: []byte(key)})
+	missing := rpc.Each(ctx, ids, func(ctx context.Context, id fsm.GatewayID) error {
+		reply, err := listCall.Ask(ctx, &f.gateways, id, listRequest{Key: []byte(key)})
 		if err != nil {
 			if f.directory != nil && !errors.Is(ctx.Err(), context.Canceled) {
 				f.directory.Suspect(id)

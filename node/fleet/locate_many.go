@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/proxy"
 )
 
 const (
-	callLocate = "sessions-locate"
 	// MaxLocateKeys is how many of the longest device keys fit into one call.
 	MaxLocateKeys = 240
 )
@@ -22,6 +22,8 @@ type Whereabouts struct {
 	At       []Location
 	Complete bool
 }
+
+var locateCall = rpc.Method[locateRequest, locateReply]{Name: "sessions-locate"}
 
 type locateRequest struct {
 	Keys []fsm.DeviceKey `cbor:"1,keyasint"`
@@ -52,7 +54,7 @@ func (f *Fleet) answerLocate(_ context.Context, r locateRequest) (locateReply, e
 // LocateMany is [Fleet.Locate] for up to MaxLocateKeys devices. It makes one call to each gateway, unless the
 // directory's two calls for each device are fewer.
 func (f *Fleet) LocateMany(ctx context.Context, keys []fsm.DeviceKey) []Whereabouts {
-	out, roster := make([]Whereabouts, len(keys)), f.roster()
+	out, roster := make([]Whereabouts, len(keys)), f.gateways.Roster()
 	if len(keys) <= max(1, len(roster)/2) {
 		var running sync.WaitGroup
 		for i, key := range keys {
@@ -70,7 +72,7 @@ func (f *Fleet) LocateMany(ctx context.Context, keys []fsm.DeviceKey) []Whereabo
 		}
 	}
 	s := &keySearch{fleet: f, keys: keys, sessions: make([][]found, len(keys))}
-	wait := answerWait
+	wait := rpc.DefaultTimeout
 	if f.directory == nil || f.tables.Topology().Features < fsm.FeaturesFourth {
 		wait = locateWait // no gateway becomes suspected, so a frozen one costs this much every time
 	}
@@ -97,12 +99,12 @@ type keySearch struct {
 func (s *keySearch) askGateways(ctx context.Context, ids []fsm.GatewayID, wait time.Duration) (complete bool) {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	return len(s.fleet.each(ctx, ids, s.askGateway)) == 0
+	return len(rpc.Each(ctx, ids, s.askGateway)) == 0
 }
 
 func (s *keySearch) askGateway(ctx context.Context, id fsm.GatewayID) error {
 	f := s.fleet
-	reply, err := ask[locateReply](ctx, &f.gateways, id, callLocate, locateRequest{s.keys})
+	reply, err := locateCall.Ask(ctx, &f.gateways, id, locateRequest{s.keys})
 	if reply.Cut || errors.Is(err, fsm.ErrUnsupported) {
 		return s.askForEachKey(context.WithoutCancel(ctx), id) // the gateway runs, so it is worth more time
 	}
@@ -128,13 +130,13 @@ func (s *keySearch) askGateway(ctx context.Context, id fsm.GatewayID) error {
 // askForEachKey uses the call that every release has.
 func (s *keySearch) askForEachKey(ctx context.Context, id fsm.GatewayID) (err error) {
 	const callers = 8 // as many connections to a gateway stay open
-	ctx, cancel := context.WithTimeout(ctx, queryWait)
+	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
 	defer cancel()
 	var running sync.WaitGroup
 	for first := range callers {
 		running.Go(func() {
 			for at := first; at < len(s.keys); at += callers {
-				list, complete := s.fleet.collectSessions(ctx, s.keys[at], []fsm.GatewayID{id}, answerWait)
+				list, complete := s.fleet.collectSessions(ctx, s.keys[at], []fsm.GatewayID{id}, rpc.DefaultTimeout)
 				s.mu.Lock()
 				if s.sessions[at] = append(s.sessions[at], list...); !complete {
 					err = fsm.ErrUnknown

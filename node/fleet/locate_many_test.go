@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer"
 )
 
@@ -26,7 +27,7 @@ func TestLocateManyAgreesWithLocate(t *testing.T) {
 				w.halls["b"].add(key, "new", 2, 9)
 			}
 		}
-		if request, _ := encode(locateRequest{keys}); len(request) > peer.MaxCallRequest {
+		if request, _ := rpc.CBOR.Marshal(locateRequest{keys}); len(request) > peer.MaxCallRequest {
 			t.Errorf("a request of %d bytes", len(request))
 		}
 		compare := func(when string, callsToA int) {
@@ -42,7 +43,7 @@ func TestLocateManyAgreesWithLocate(t *testing.T) {
 			}
 		}
 		compare("healthy", 1)
-		w.calls["a"][callLocate] = func(context.Context, []byte) ([]byte, error) { return nil, fsm.ErrUnsupported }
+		w.calls["a"][locateCall.Name] = func(context.Context, []byte) ([]byte, error) { return nil, fsm.ErrUnsupported }
 		compare("with a released gateway", 1+len(keys))
 		w.dead["a"] = nil
 		compare("with a frozen gateway", 1)

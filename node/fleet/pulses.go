@@ -5,8 +5,11 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/proxy"
 )
+
+var pulsesCall = rpc.Method[rpc.None, pulsesReply]{Name: "pulses"}
 
 type pulsesReply struct {
 	Pulses []pulse `cbor:"1,keyasint,omitempty"` // at most maxPage
@@ -19,9 +22,6 @@ type pulse struct {
 	Millis  int64         `cbor:"3,keyasint"`
 	Changed bool          `cbor:"4,keyasint,omitempty"`
 }
-
-// TellPulses sets where this gateway's view of clusters with a standby is. It must be called before the peer opens.
-func (f *Fleet) TellPulses(pulses func() []proxy.Pulse) { f.pulses = pulses }
 
 func (f *Fleet) answerPulses(context.Context, struct{}) (out pulsesReply, _ error) {
 	if f.pulses == nil {
@@ -37,10 +37,10 @@ func (f *Fleet) answerPulses(context.Context, struct{}) (out pulsesReply, _ erro
 
 // Pulses returns what each gateway that answers has seen of the clusters with a standby.
 func (f *Fleet) Pulses(ctx context.Context) map[fsm.ClusterID][]proxy.Pulse {
-	answers, _ := askAll[pulsesReply](ctx, &f.gateways, callPulses, struct{}{})
+	answers, _ := pulsesCall.AskAll(ctx, &f.gateways, struct{}{})
 	out := map[fsm.ClusterID][]proxy.Pulse{}
 	for _, a := range answers {
-		for _, p := range a.reply.Pulses {
+		for _, p := range a.Reply.Pulses {
 			out[p.Cluster] = append(out[p.Cluster], proxy.Pulse{Cluster: p.Cluster, Answers: p.Answers, For: time.Duration(p.Millis) * time.Millisecond, Changed: p.Changed})
 		}
 	}

@@ -5,18 +5,18 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/traffic"
 	"github.com/turnout-mqtt/turnout/proxy"
 )
 
-const callRank = "sessions-rank"
+var rankCall = rpc.Method[rankRequest, rankReply]{Name: "sessions-rank"}
 
 type rankRequest struct {
 	Cluster fsm.ClusterID     `cbor:"1,keyasint,omitempty"`
@@ -41,9 +41,6 @@ type rankedSession struct {
 	FromDevice uint64  `cbor:"2,keyasint,omitempty"` // in the window
 	ToDevice   uint64  `cbor:"3,keyasint,omitempty"`
 }
-
-// UseMeter sets what ranks the sessions of this gateway. It must be called before the peer opens.
-func (f *Fleet) UseMeter(m *traffic.Meter) { f.meter = m }
 
 func (f *Fleet) answerRank(ctx context.Context, r rankRequest) (rankReply, error) {
 	if f.meter == nil {
@@ -78,34 +75,22 @@ func (f *Fleet) answerRank(ctx context.Context, r rankRequest) (rankReply, error
 func (f *Fleet) RankSessions(ctx context.Context, q api.RankingQuery) client.SessionRanking {
 	directions := map[string]traffic.Direction{"from_device": traffic.FromDevice, "to_device": traffic.ToDevice}
 	request := rankRequest{Cluster: q.Cluster, Node: q.Node, By: directions[q.By], Window: q.Window, Limit: q.Limit}
-	ids := f.roster()
+	ids := f.gateways.Roster()
 	if q.Gateway != "" {
 		ids = []fsm.GatewayID{q.Gateway}
 	}
-	patient := gateways{tables: f.tables, asker: f.asker, wait: q.Window + queryWait}
 	out := client.SessionRanking{Items: []client.RankedSession{}, WindowSeconds: q.Window.Seconds()}
-	var mu sync.Mutex // guards out
-	var running sync.WaitGroup
-	for _, id := range ids {
-		running.Go(func() {
-			reply, err := ask[rankReply](ctx, &patient, id, callRank, request)
-			mu.Lock()
-			defer mu.Unlock()
-			if err == nil {
-				f.mergeRanking(&out, id, &request, &reply)
-				if !reply.Cut {
-					return
-				}
-			}
-			out.Partial, out.Missing = true, append(out.Missing, string(id))
-			if errors.Is(err, fsm.ErrUnsupported) {
-				out.Outdated = append(out.Outdated, string(id))
-			}
-		})
+	for _, a := range rankCall.WithTimeout(q.Window+rpc.QueryTimeout).AskEach(ctx, &f.gateways, ids, request) {
+		if a.Err == nil {
+			f.mergeRanking(&out, a.Gateway, &request, &a.Reply)
+		}
+		if a.Err != nil || a.Reply.Cut {
+			out.Partial, out.Missing = true, append(out.Missing, string(a.Gateway))
+		}
+		if errors.Is(a.Err, fsm.ErrUnsupported) {
+			out.Outdated = append(out.Outdated, string(a.Gateway))
+		}
 	}
-	running.Wait()
-	slices.Sort(out.Missing)
-	slices.Sort(out.Outdated)
 	return out
 }
 

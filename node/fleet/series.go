@@ -10,6 +10,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/series"
 )
 
@@ -20,6 +21,8 @@ const (
 	maxSeriesValues   = 2 << 20 // of all gateways
 	clockSlack        = 3       // steps by which gateways may be behind the others and still count in the last steps
 )
+
+var seriesCall = rpc.Method[seriesRequest, seriesReply]{Name: "series"}
 
 // seriesRequest asks a gateway for the steps From to To, both included.
 type seriesRequest struct {
@@ -92,13 +95,13 @@ func (f *Fleet) ListSeries(ctx context.Context, q client.SeriesQuery) (client.Se
 	if len(q.Names) == 0 || slices.Contains(q.Names, seriesSessions) {
 		request.Clusters = f.findLargestClusters(ctx, request, cmp.Or(q.Clusters, maxSeriesClusters))
 	}
-	answers, missing := askAll[seriesReply](ctx, &f.gateways, callSeries, request)
+	answers, missing := seriesCall.AskAll(ctx, &f.gateways, request)
 	var pasts []*past
 	for _, a := range answers {
-		if a.reply.Cut {
-			missing = append(missing, a.gateway)
+		if a.Reply.Cut {
+			missing = append(missing, a.Gateway)
 		}
-		pasts = append(pasts, newPast(a.gateway, &a.reply, int(request.To-request.From)+1))
+		pasts = append(pasts, newPast(a.Gateway, &a.Reply, int(request.To-request.From)+1))
 	}
 	end := lastStep(pasts)
 	if end < 0 {
@@ -110,7 +113,7 @@ func (f *Fleet) ListSeries(ctx context.Context, q client.SeriesQuery) (client.Se
 	}
 	addLag(pasts)
 	out := client.SeriesList{
-		Start: time.Unix((request.From+int64(begin)-1)*step, 0).UTC(), StepSeconds: int(step), Items: []client.Series{}, Coverage: coverage(missing),
+		Start: time.Unix((request.From+int64(begin)-1)*step, 0).UTC(), StepSeconds: int(step), Items: []client.Series{}, Coverage: rpc.Coverage(missing),
 	}
 	if !q.ByGateway {
 		out.Items = describe(merge(pasts), &q)

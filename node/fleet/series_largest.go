@@ -6,10 +6,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/series"
 )
 
-const callPeaks = "series-peaks"
+var peaksCall = rpc.Method[seriesRequest, peaksReply]{Name: "series-peaks"}
 
 // peaksReply has the most sessions that each cluster had on one gateway during the steps of a seriesRequest.
 type peaksReply struct {
@@ -51,9 +52,9 @@ func (f *Fleet) findLargestClusters(ctx context.Context, r seriesRequest, limit 
 	}
 	ctx, cancel := context.WithTimeout(ctx, countWait)
 	defer cancel()
-	answers, _ := askAll[peaksReply](ctx, &f.gateways, callPeaks, r)
+	answers, _ := peaksCall.AskAll(ctx, &f.gateways, r)
 	for _, a := range answers {
-		for _, c := range a.reply.Clusters {
+		for _, c := range a.Reply.Clusters {
 			peaks[c.Name] += c.Sessions
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/series"
 )
@@ -102,11 +103,11 @@ func TestSeriesSize(t *testing.T) {
 		}
 		w.parts["a"].history.Add(now.Add(time.Duration(i-1440)*time.Minute).Truncate(time.Minute), s)
 	}
-	b, err := encode(seriesRequest{Step: 60, From: now.Unix()/60 - 1443, To: now.Unix()/60 + 1})
+	b, err := rpc.CBOR.Marshal(seriesRequest{Step: 60, From: now.Unix()/60 - 1443, To: now.Unix()/60 + 1})
 	if err != nil {
 		t.Fatal(err)
 	}
-	reply, err := w.calls["a"][callSeries](t.Context(), b)
+	reply, err := w.calls["a"][seriesCall.Name](t.Context(), b)
 	if err != nil || len(reply) > peer.MaxCallReply || len(reply) < peer.MaxCallReply/2 {
 		t.Errorf("%d bytes, %v", len(reply), err)
 	}

@@ -30,7 +30,7 @@ func TestAnswersWithoutTablesAreIncomplete(t *testing.T) {
 
 func TestRunningGatewayIsNotTakenForStopped(t *testing.T) {
 	f := New(fsm.New(), nil)
-	id := f.roster()[0]
+	id := f.gateways.Roster()[0]
 	if !f.silent.noteOutcome(id, context.DeadlineExceeded, time.Now().Add(-devicesWait)) {
 		t.Error("one timeout counts as a stop")
 	}

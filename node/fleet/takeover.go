@@ -9,12 +9,13 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/proxy"
 )
 
-// callBegun tells a gateway which sessions began on another one.
-const callBegun = "sessions-begun"
+// begunCall tells a gateway which sessions began on another one.
+var begunCall = rpc.Method[begunRequest, begunReply]{Name: "sessions-begun", Timeout: begunWait}
 
 // Limits of what is on its way to one gateway.
 const (
@@ -40,7 +41,7 @@ type Successions interface {
 // Takeover tells the other gateways which sessions began here, and answers them. What it sends does not depend on the number of sessions that exist.
 // It runs only while the fleet contains a release without the session directory.
 type Takeover struct {
-	gateways
+	gateways rpc.Gateways
 	self     func() fsm.GatewayID
 	sessions Successions
 
@@ -71,17 +72,19 @@ type begunReply struct {
 
 // NewTakeover returns a Takeover. [Takeover.Connect] must be called before [Takeover.Run], and before the peer opens.
 func NewTakeover(tables *fsm.Tables) *Takeover {
-	return &Takeover{gateways: gateways{tables: tables, wait: begunWait}, others: map[fsm.GatewayID]*listener{}}
+	return &Takeover{gateways: rpc.Gateways{Tables: tables}, others: map[fsm.GatewayID]*listener{}}
 }
 
 // Connect sets how other gateways are reached, which gateway this is, and where its sessions are.
 func (t *Takeover) Connect(asker Asker, self func() fsm.GatewayID, sessions Successions) {
-	t.asker, t.self, t.sessions = asker, self, sessions
+	t.gateways.Asker, t.self, t.sessions = asker, self, sessions
 }
 
 // Calls returns what other gateways may ask this one.
 func (t *Takeover) Calls() map[string]peer.Call {
-	return map[string]peer.Call{callBegun: answerWith(t.answerBegun)}
+	mux := rpc.Mux{}
+	begunCall.Serve(mux, t.answerBegun)
+	return mux
 }
 
 func (t *Takeover) answerBegun(_ context.Context, r begunRequest) (begunReply, error) {
@@ -110,7 +113,7 @@ func (t *Takeover) Run(ctx context.Context) {
 // has answered or failed.
 func (t *Takeover) Repeat(ctx context.Context, sessions iter.Seq[proxy.Begun]) {
 	list := slices.Collect(sessions)
-	t.each(ctx, t.listKnown(), func(ctx context.Context, id fsm.GatewayID) error {
+	rpc.Each(ctx, t.gateways.Known(), func(ctx context.Context, id fsm.GatewayID) error {
 		for batch := range slices.Chunk(list, maxBegun) {
 			if id == t.self() || !t.sendBatch(ctx, id, batch) {
 				break
@@ -122,7 +125,7 @@ func (t *Takeover) Repeat(ctx context.Context, sessions iter.Seq[proxy.Begun]) {
 
 // tell queues a batch for every other gateway. An empty one only goes to gateways that were not told anything for a while.
 func (t *Takeover) tell(ctx context.Context, batch []proxy.Begun) {
-	topo := t.tables.Topology()
+	topo := t.gateways.Tables.Topology()
 	if topo.Features < fsm.FeaturesSecond {
 		return // older releases do not know the call
 	}
@@ -181,7 +184,7 @@ func (t *Takeover) send(ctx context.Context, id fsm.GatewayID, other *listener) 
 func (t *Takeover) sendBatch(ctx context.Context, id fsm.GatewayID, batch []proxy.Begun) bool {
 	sessions, tenants := encodeBegun(batch), t.listTenants(batch)
 	for range begunTries {
-		r, err := ask[begunReply](ctx, &t.gateways, id, callBegun, begunRequest{Now: t.sessions.Now(), Begun: sessions, Tenants: tenants})
+		r, err := begunCall.Ask(ctx, &t.gateways, id, begunRequest{Now: t.sessions.Now(), Begun: sessions, Tenants: tenants})
 		if err == nil {
 			t.sessions.TakeOver(r.Now, decodeBegun(r.Newer, r.Tenants))
 			return true
@@ -197,7 +200,7 @@ func (t *Takeover) sendBatch(ctx context.Context, id fsm.GatewayID, batch []prox
 
 // listTenants returns the tenants of sessions. Without routing rules they tell nothing apart, so they are not sent.
 func (t *Takeover) listTenants(list []proxy.Begun) []fsm.Tenant {
-	if len(t.tables.Topology().Rules.List()) == 0 {
+	if len(t.gateways.Tables.Topology().Rules.List()) == 0 {
 		return nil
 	}
 	tenants := make([]fsm.Tenant, len(list))

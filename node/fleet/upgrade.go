@@ -40,9 +40,6 @@ func newUpgradingError() error {
 	return fsm.NewError(fsm.CodeUnknown, "", "the gateway is being upgraded")
 }
 
-// TellUpgrades sets who knows that a silent gateway is handing over. It must be called before the peer opens.
-func (f *Fleet) TellUpgrades(excuses func(fsm.GatewayID) bool) { f.silent.excuses = excuses }
-
 // BeginHandOver implements transit.Part.
 func (f *Fleet) BeginHandOver(l *transit.Link) {
 	f.moved.Store(0)

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/node/peer"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/transit"
 )
 
@@ -27,24 +27,24 @@ type share[Reply any] struct {
 // sessionCall is one question about sessions.
 type sessionCall[Request, Reply any] struct {
 	fleet *Fleet
-	name  string
+	call  rpc.Method[Request, Reply]
 	local answerFunc[Request, Reply]
 	// merge returns false if it cannot make one answer. With overlap, a session may be in both.
 	merge func(r Request, old, own Reply, overlap bool) (Reply, bool)
 }
 
 type sharedCall interface {
-	addTo(map[string]peer.Call)
+	serve(rpc.Mux)
 	offerOn(*transit.Link)
 }
 
 func (f *Fleet) listSessionCalls() []sharedCall {
 	return []sharedCall{
-		sessionCall[listRequest, listReply]{f, callList, f.answerList, mergeLists},
-		sessionCall[locateRequest, locateReply]{f, callLocate, f.answerLocate, mergeLocations},
-		sessionCall[devicesRequest, devicesReply]{f, callDevices, f.answerDevices, mergeDevices},
-		sessionCall[closeRequest, closeReply]{f, callClose, f.answerClose, mergeClosed},
-		sessionCall[struct{}, countReply]{f, callCount, f.answerCount, mergeCounts},
+		sessionCall[listRequest, listReply]{f, listCall, f.answerList, mergeLists},
+		sessionCall[locateRequest, locateReply]{f, locateCall, f.answerLocate, mergeLocations},
+		sessionCall[devicesRequest, devicesReply]{f, devicesCall, f.answerDevices, mergeDevices},
+		sessionCall[closeRequest, closeReply]{f, closeCall, f.answerClose, mergeClosed},
+		sessionCall[struct{}, countReply]{f, countCall, f.answerCount, mergeCounts},
 	}
 }
 
@@ -57,15 +57,13 @@ func (f *Fleet) offerSessions(l *transit.Link) {
 	}
 }
 
-func (c sessionCall[Request, Reply]) addTo(calls map[string]peer.Call) {
-	calls[c.name] = answerWith(c.answerForBoth)
-}
+func (c sessionCall[Request, Reply]) serve(mux rpc.Mux) { c.call.Serve(mux, c.answerForBoth) }
 
 func (c sessionCall[Request, Reply]) offerOn(l *transit.Link) {
 	if l.InSuccessor() {
-		transit.Handle(l, c.name, c.answerForBoth)
+		transit.Handle(l, c.call.Name, c.answerForBoth)
 	} else {
-		transit.Handle(l, c.name, c.readShare)
+		transit.Handle(l, c.call.Name, c.readShare)
 	}
 }
 
@@ -81,7 +79,7 @@ func (c sessionCall[Request, Reply]) answerForBoth(ctx context.Context, r Reques
 	case !l.Split():
 		return c.local(ctx, r)
 	case l.InOld():
-		reply, err = transit.Call[Reply](ctx, l, c.name, r)
+		reply, err = transit.Call[Reply](ctx, l, c.call.Name, r)
 	default:
 		if reply, err = c.mergeShares(ctx, l, r); errors.Is(err, transit.ErrGone) {
 			return c.local(ctx, r)
@@ -94,7 +92,7 @@ func (c sessionCall[Request, Reply]) answerForBoth(ctx context.Context, r Reques
 }
 
 func (c sessionCall[Request, Reply]) mergeShares(ctx context.Context, l *transit.Link, r Request) (none Reply, _ error) {
-	old, err := transit.Call[share[Reply]](ctx, l, c.name, r)
+	old, err := transit.Call[share[Reply]](ctx, l, c.call.Name, r)
 	if err != nil {
 		return none, err
 	}

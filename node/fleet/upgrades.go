@@ -2,21 +2,19 @@ package fleet
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"time"
 
-	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer"
 )
 
 // The calls about upgrades have no arguments. They reply in the JSON of the admin API, which every release can read.
-const (
-	callUpgradeStart = "upgrade-start"
-	callUpgradeLast  = "upgrade-last"
-	callUpgradePlan  = "upgrade-plan"
+var (
+	upgradeStartCall = rpc.Method[rpc.None, client.Upgrade]{Name: "upgrade-start", Codec: rpc.Bytes, ReplyCodec: rpc.JSON, Timeout: upgradeWait}
+	upgradeLastCall  = rpc.Method[rpc.None, client.Upgrade]{Name: "upgrade-last", Codec: rpc.Bytes, ReplyCodec: rpc.JSON}
+	upgradePlanCall  = rpc.Method[rpc.None, client.UpgradePlan]{Name: "upgrade-plan", Codec: rpc.Bytes, ReplyCodec: rpc.JSON, Timeout: upgradeWait}
 )
 
 // upgradeWait limits a start and a dry run. The dry run waits for the new program to check the configuration.
@@ -32,17 +30,17 @@ type Upgradable interface {
 
 // ServeUpgrades returns the calls that answer [Upgrader].
 func ServeUpgrades(self Upgradable) map[string]peer.Call {
-	return map[string]peer.Call{
-		callUpgradeStart: func(context.Context, []byte) ([]byte, error) {
-			started, err := self.StartUpgrade()
-			if err != nil {
-				return nil, fsm.NewError(fsm.CodeConflict, "", "%v", err)
-			}
-			return json.Marshal(started)
-		},
-		callUpgradeLast: func(context.Context, []byte) ([]byte, error) { return json.Marshal(self.LastUpgrade()) },
-		callUpgradePlan: func(ctx context.Context, _ []byte) ([]byte, error) { return json.Marshal(self.PlanUpgrade(ctx)) },
-	}
+	mux := rpc.Mux{}
+	upgradeStartCall.Serve(mux, func(context.Context, rpc.None) (client.Upgrade, error) {
+		started, err := self.StartUpgrade()
+		if err != nil {
+			err = fsm.NewError(fsm.CodeConflict, "", "%v", err)
+		}
+		return started, err
+	})
+	upgradeLastCall.Serve(mux, func(context.Context, rpc.None) (client.Upgrade, error) { return self.LastUpgrade(), nil })
+	upgradePlanCall.Serve(mux, func(ctx context.Context, _ rpc.None) (client.UpgradePlan, error) { return self.PlanUpgrade(ctx), nil })
+	return mux
 }
 
 // Upgrader passes requests about upgrades to any gateway.
@@ -50,28 +48,20 @@ type Upgrader struct{ Asker Asker }
 
 // StartUpgrade implements api.Upgrader.
 func (u Upgrader) StartUpgrade(ctx context.Context, id fsm.GatewayID) (client.Upgrade, error) {
-	return askJSON[client.Upgrade](ctx, u.Asker, id, callUpgradeStart, upgradeWait)
+	return askForAPI(ctx, upgradeStartCall, u.Asker, id)
 }
 
 // LastUpgrade implements api.Upgrader.
 func (u Upgrader) LastUpgrade(ctx context.Context, id fsm.GatewayID) (client.Upgrade, error) {
-	return askJSON[client.Upgrade](ctx, u.Asker, id, callUpgradeLast, answerWait)
+	return askForAPI(ctx, upgradeLastCall, u.Asker, id)
 }
 
 // PlanUpgrade implements api.Upgrader.
 func (u Upgrader) PlanUpgrade(ctx context.Context, id fsm.GatewayID) (client.UpgradePlan, error) {
-	return askJSON[client.UpgradePlan](ctx, u.Asker, id, callUpgradePlan, upgradeWait)
+	return askForAPI(ctx, upgradePlanCall, u.Asker, id)
 }
 
-func askJSON[T any](ctx context.Context, a Asker, id fsm.GatewayID, call string, wait time.Duration) (T, error) {
-	ctx, cancel := context.WithTimeout(ctx, wait)
-	defer cancel()
-	var reply T
-	b, err := a.Ask(ctx, id, call, nil)
-	if errors.Is(err, peer.ErrUnreachable) {
-		err = api.ErrUnreachable
-	} else if err == nil && json.Unmarshal(b, &reply) != nil {
-		err = fsm.NewError(fsm.CodeUnknown, "", "the gateway's answer cannot be decoded")
-	}
-	return reply, err
+func askForAPI[Reply any](ctx context.Context, call rpc.Method[rpc.None, Reply], a Asker, id fsm.GatewayID) (Reply, error) {
+	reply, err := call.Ask(ctx, a, id, rpc.None{})
+	return reply, convertError(err)
 }

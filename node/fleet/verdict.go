@@ -8,6 +8,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/proxy/cause"
 )
@@ -19,16 +20,16 @@ var alarmTimes = regexp.MustCompile(`\d{4}-\d\d-\d\dT[0-9:.]+Z`)
 
 // JudgeFleet implements api.FleetHealth. It uses only the tables and what all gateways answer, this one included.
 func (f *Fleet) JudgeFleet(ctx context.Context) client.FleetHealth {
-	answers, missing := askAll[alarmsReply](ctx, &f.gateways, callAlarms, alarmsRequest{Failures: true})
+	answers, missing := alarmsCall.AskAll(ctx, &f.gateways, alarmsRequest{Failures: true})
 	topo := f.tables.Topology()
 	if len(answers) == 0 || !f.isInRoster(topo) { // this gateway is not in the roster, and its own alarms may say why
 		own, _ := f.answerAlarms(ctx, alarmsRequest{Failures: true})
-		answers = append(answers, answer[alarmsReply]{"this gateway", own})
+		answers = append(answers, rpc.Answer[alarmsReply]{Gateway: "this gateway", Reply: own})
 	}
-	slices.SortStableFunc(answers, func(a, b answer[alarmsReply]) int {
-		return cmp.Compare(nameGateway(topo, a.gateway), nameGateway(topo, b.gateway))
+	slices.SortStableFunc(answers, func(a, b rpc.Answer[alarmsReply]) int {
+		return cmp.Compare(nameGateway(topo, a.Gateway), nameGateway(topo, b.Gateway))
 	})
-	out := client.FleetHealth{Problems: mergeAlarms(topo, answers), Coverage: coverage(missing)}
+	out := client.FleetHealth{Problems: mergeAlarms(topo, answers), Coverage: rpc.Coverage(missing)}
 	alarms := len(out.Problems)
 	if len(topo.Gateways) == 0 {
 		out.Problems = append(out.Problems, client.HealthProblem{
@@ -64,7 +65,7 @@ func (f *Fleet) JudgeFleet(ctx context.Context) client.FleetHealth {
 
 // isInRoster reports whether the tables list this gateway. Those of a clone may be older than its row.
 func (f *Fleet) isInRoster(topo *fsm.Topology) bool {
-	self, ok := f.asker.(interface{ ID() fsm.GatewayID })
+	self, ok := f.gateways.Asker.(interface{ ID() fsm.GatewayID })
 	if ok {
 		_, ok = topo.Gateway(self.ID())
 		return ok
@@ -77,10 +78,10 @@ func nameGateway(topo *fsm.Topology, id fsm.GatewayID) string {
 	return cmp.Or(g.Name, string(id))
 }
 
-func mergeAlarms(topo *fsm.Topology, answers []answer[alarmsReply]) []client.HealthProblem {
+func mergeAlarms(topo *fsm.Topology, answers []rpc.Answer[alarmsReply]) []client.HealthProblem {
 	problems, position := []client.HealthProblem{}, map[alarm]int{}
 	for _, a := range answers {
-		for _, x := range a.reply.Alarms {
+		for _, x := range a.Reply.Alarms {
 			key := alarm{x.Name, alarmTimes.ReplaceAllString(x.Text, "")}
 			if _, ok := position[key]; !ok {
 				position[key] = len(problems)
@@ -89,22 +90,22 @@ func mergeAlarms(topo *fsm.Topology, answers []answer[alarmsReply]) []client.Hea
 				})
 			}
 			p := &problems[position[key]]
-			p.Gateways = append(p.Gateways, nameGateway(topo, a.gateway))
+			p.Gateways = append(p.Gateways, nameGateway(topo, a.Gateway))
 		}
 	}
 	return problems
 }
 
 // mergeFailures gives each node the cause that the first gateway names.
-func mergeFailures(topo *fsm.Topology, answers []answer[alarmsReply]) map[fsm.NodeID]client.HealthProblem {
+func mergeFailures(topo *fsm.Topology, answers []rpc.Answer[alarmsReply]) map[fsm.NodeID]client.HealthProblem {
 	byNode := map[fsm.NodeID]client.HealthProblem{}
 	for _, a := range answers {
-		for _, x := range a.reply.Failures {
+		for _, x := range a.Reply.Failures {
 			p, known := byNode[x.Node]
 			if reason := cause.Reason(x.Reason); !known && (reason == cause.Refused || reason == cause.NoRoute) {
 				p.Remedy = startNode
 			}
-			p.Text, p.Gateways = cmp.Or(p.Text, x.Text), append(p.Gateways, nameGateway(topo, a.gateway))
+			p.Text, p.Gateways = cmp.Or(p.Text, x.Text), append(p.Gateways, nameGateway(topo, a.Gateway))
 			byNode[x.Node] = p
 		}
 	}

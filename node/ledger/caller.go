@@ -3,12 +3,11 @@ package ledger
 import (
 	"context"
 	"fmt"
-	"sync"
+	"slices"
 	"time"
 
-	"github.com/fxamacker/cbor/v2"
-
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer"
 )
 
@@ -20,87 +19,49 @@ const (
 	callPause = 5 * time.Millisecond
 )
 
+var fenceCall = rpc.Method[fenceRequest, fenceReply]{Name: CallName, Timeout: callWait}
+
 // caller sends orders to the fences of all gateways, in batches.
 type caller struct {
 	peer   Peer
 	tables *fsm.Tables
 	tasks  *tasks
+	orders rpc.Batcher[order, error]
+}
 
-	mu        sync.Mutex // guards the rest
-	orders    []order
-	results   []chan error
-	calls     int  // goroutines
-	gathering bool // one of them is about to take the orders
+func newCaller(p Peer, tables *fsm.Tables, t *tasks) *caller {
+	c := &caller{peer: p, tables: tables, tasks: t}
+	c.orders = rpc.Batcher[order, error]{
+		Call: c.sendOrders, Go: func(f func()) { t.start(func(context.Context) { f() }) },
+		MaxCalls: maxCalls, MaxWeight: maxOrders, Delay: callPause,
+	}
+	return c
 }
 
 // tellAll queues an order. The result is nil if every gateway has applied the present tables and carried it out.
 func (c *caller) tellAll(o order) <-chan error {
-	result := make(chan error, 1)
-	c.mu.Lock()
-	if len(c.orders) >= maxOrders*maxCalls*4 {
-		c.mu.Unlock()
-		result <- errUnconfirmed
-		return result
+	if c.orders.Waiting() < maxOrders*maxCalls*4 {
+		return c.orders.Submit(o, 1)
 	}
-	c.orders, c.results = append(c.orders, o), append(c.results, result)
-	c.mu.Unlock()
-	c.startCall(0)
+	result := make(chan error, 1)
+	result <- errUnconfirmed
 	return result
 }
 
-// startCall starts a goroutine if orders need one. ended is the number of goroutines that have just finished.
-func (c *caller) startCall(ended int) {
-	c.mu.Lock()
-	c.calls -= ended
-	needed := len(c.orders) > 0 && !c.gathering && c.calls < maxCalls
-	if needed {
-		c.gathering, c.calls = true, c.calls+1
+func (c *caller) sendOrders(orders []order) []error {
+	if c.tasks.ctx.Err() != nil {
+		return slices.Repeat([]error{errStopped}, len(orders))
 	}
-	c.mu.Unlock()
-	if needed {
-		c.tasks.start(c.sendBatch)
-	}
-}
-
-func (c *caller) sendBatch(ctx context.Context) {
-	defer c.startCall(1)
-	pause(ctx, callPause)
-	c.mu.Lock()
-	n := min(len(c.orders), maxOrders)
-	orders, results := c.orders[:n], c.results[:n]
-	c.orders, c.results, c.gathering = c.orders[n:], c.results[n:], false
-	c.mu.Unlock()
-	c.startCall(0)
-
-	busy, err := c.askGateways(ctx, orders)
-	for i, result := range results {
-		if busy[i] {
-			result <- errUnconfirmed
-		} else {
-			result <- err
+	results := make([]error, len(orders))
+	for _, a := range fenceCall.Broadcast(c.tasks.ctx, c.peer, fenceRequest{c.tables.VisibleIndex(), orders}) {
+		if a.Err != nil {
+			return slices.Repeat([]error{fmt.Errorf("%w: %s", errUnconfirmed, a.Gateway)}, len(orders))
+		}
+		for _, i := range a.Reply.Busy {
+			if i >= 0 && i < len(results) {
+				results[i] = errUnconfirmed
+			}
 		}
 	}
-}
-
-func (c *caller) askGateways(ctx context.Context, orders []order) (busy map[int]bool, err error) {
-	if ctx.Err() != nil {
-		return nil, errStopped
-	}
-	ctx, cancel := context.WithTimeout(ctx, callWait)
-	defer cancel()
-	request, err := cbor.Marshal(fenceRequest{c.tables.VisibleIndex(), orders})
-	if err != nil {
-		return nil, fmt.Errorf("encode orders: %w", err)
-	}
-	busy = map[int]bool{}
-	for _, answer := range c.peer.AskAll(ctx, CallName, request) {
-		var reply fenceReply
-		if answer.Err != nil || cbor.Unmarshal(answer.Body, &reply) != nil {
-			return nil, fmt.Errorf("%w: %s", errUnconfirmed, answer.ID)
-		}
-		for _, i := range reply.Busy {
-			busy[i] = true
-		}
-	}
-	return busy, nil
+	return results
 }

@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/fxamacker/cbor/v2"
-
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/transit"
 )
@@ -118,15 +116,12 @@ func (f *Fence) endPublish(key fsm.DeviceKey, p *flight) {
 
 // Answer carries out the orders of a gateway. It is a peer.Call.
 func (f *Fence) Answer(ctx context.Context, body []byte) ([]byte, error) {
-	var request fenceRequest
-	if cbor.Unmarshal(body, &request) != nil || len(request.Orders) > maxOrders {
-		return nil, fsm.NewError(fsm.CodeInvalid, "", "the request cannot be decoded")
-	}
-	reply, err := f.answerForBoth(ctx, request)
-	if err != nil {
-		return nil, err
-	}
-	return cbor.Marshal(reply)
+	return fenceCall.Handle(ctx, body, func(ctx context.Context, r fenceRequest) (fenceReply, error) {
+		if len(r.Orders) > maxOrders {
+			return fenceReply{}, fsm.NewError(fsm.CodeInvalid, "", "the request has too many orders")
+		}
+		return f.answerForBoth(ctx, r)
+	})
 }
 
 func (f *Fence) applyOrders(ctx context.Context, orders []order) (reply fenceReply) {

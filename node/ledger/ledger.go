@@ -57,7 +57,7 @@ func New(o Options) *Ledger {
 	l := &Ledger{tables: o.Tables, tasks: newTasks()}
 	m := newMetrics(o.Registerer, o.Tables)
 	l.writer = &writer{o: o, tasks: l.tasks, metrics: m, pending: map[fsm.DeviceKey]int{}}
-	l.caller = &caller{peer: o.Peer, tables: o.Tables, tasks: l.tasks}
+	l.caller = newCaller(o.Peer, o.Tables, l.tasks)
 	l.copier = &copier{o: o, tasks: l.tasks, writer: l.writer, caller: l.caller, jobs: map[fsm.SessionOwner]*copyJob{}}
 	l.finder = newFinder(o)
 	return l

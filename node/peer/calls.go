@@ -3,9 +3,9 @@ package peer
 import (
 	"context"
 	"net"
-	"sync"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer/link"
 )
 
@@ -22,11 +22,7 @@ const (
 var ErrUnreachable = link.ErrUnreachable
 
 // Reply is what one gateway answered to AskAll.
-type Reply struct {
-	ID   fsm.GatewayID
-	Body []byte
-	Err  error // as of Ask
-}
+type Reply = rpc.RawReply
 
 // Ask has one gateway of the roster, which may be this one, answer a named call. Without a deadline in ctx it waits 10 s for the answer.
 // The error is
@@ -47,18 +43,12 @@ func (p *Peer) Ask(ctx context.Context, id fsm.GatewayID, name string, request [
 // AskAll asks every gateway of the roster at once, including this one if it is there. It returns when each has answered or failed, at the latest
 // when ctx ends. Replies are in the order of the roster, sorted by id.
 func (p *Peer) AskAll(ctx context.Context, name string, request []byte) []Reply {
-	ctx, cancel := p.bound(ctx, applyWait)
-	defer cancel()
-	rows := p.tables.Topology().Gateways
-	replies := make([]Reply, len(rows))
-	var asked sync.WaitGroup
-	for i, g := range rows {
-		asked.Go(func() {
-			b, err := p.link.Ask(ctx, link.Target{ID: g.ID, Address: g.PeerAddress}, name, request)
-			replies[i] = Reply{ID: g.ID, Body: b, Err: err}
-		})
+	ids := (&rpc.Gateways{Tables: p.tables}).Known()
+	ask := func(ctx context.Context, id fsm.GatewayID) ([]byte, error) { return p.Ask(ctx, id, name, request) }
+	replies := make([]Reply, len(ids))
+	for i, a := range rpc.Gather(ctx, ids, len(ids), ask) {
+		replies[i] = Reply{ID: a.Gateway, Body: a.Reply, Err: a.Err}
 	}
-	asked.Wait()
 	return replies
 }
 

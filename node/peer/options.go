@@ -23,8 +23,8 @@ type Options struct {
 	Tables *fsm.Tables
 	// Seed holds Identity and Unknown for a cluster that is bootstrapped here; its other fields are made up.
 	Seed fsm.Settings
-	// Calls are what the gateways of the cluster may ask each other for beside the tables, by name (a to z and -). The map is not changed
-	// any more.
+	// Calls are what the gateways of the cluster may ask each other for beside the tables, by name (a to z and -). The caller may
+	// add calls until Open.
 	Calls map[string]Call
 	// Streams serve the connections that other gateways open with OpenStream, named like Calls.
 	Streams map[string]StreamHandler

@@ -152,6 +152,9 @@ func (p *Peer) Open(ctx context.Context) error {
 }
 
 func (p *Peer) open(ctx context.Context) error {
+	if err := link.CheckCalls(p.opts.Calls); err != nil { // some were added after New
+		return err
+	}
 	if err := datadir.Make(p.opts.DataDir); err != nil {
 		return err
 	}
