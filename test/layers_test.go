@@ -58,14 +58,14 @@ var rooms = map[string]room{
 	"proxy/handover":     {[]string{"fsm", "proxy/budget", "proxy/carry", "proxy/connlog", "proxy/event", "proxy/evict", "proxy/mqtt", "proxy/relay", "proxy/session", "proxy/tlsrecord", "proxy/websocket"}, "sessions become bytes and descriptors; the caller carries them between the processes"},
 	"proxy":              {[]string{"proxy/handover", "fsm", "proxy/carry", "proxy/cause", "proxy/dial", "proxy/connlog", "proxy/event", "proxy/evict", "proxy/session", "proxy/health", "proxy/mqtt", "proxy/relay", "proxy/websocket", "proxy/budget", "proxy/listenertls", "proxy/proxyheader", "proxy/route", "proxy/listen"}, "the entrance decides from tables; how they replicate is not its business"},
 	"api":                {[]string{"api/fanout", "fsm", "api/client", "api/console", "api/devicelist", "api/fleetfile", "api/yamlfile", "proxy/textfile", "proxy/listen"}, "handlers speak to interfaces of their own; node fills them"},
-	"node/fleet":         {[]string{"node/transit", "proxy/application", "proxy/cause", "proxy/health", "fsm", "api", "api/client", "node/peer", "node/series", "node/traffic", "proxy", "proxy/connlog", "proxy/route", "node/internal/rpc"}, "it asks every gateway over the peer port for what its proxy knows, and answers the admin API in its types"},
+	"node/fleet":         {[]string{"node/transit", "proxy/application", "proxy/cause", "proxy/health", "fsm", "api", "api/client", "node/peer", "node/series", "node/traffic", "proxy", "proxy/connlog", "proxy/route", "node/internal/rpc", "node/internal/locator"}, "it asks every gateway over the peer port for what its proxy knows, and answers the admin API in its types"},
 	"node":               {[]string{"node/transit", "proxy/session", "proxy/event", "node/ledger", "node/retained", "node/peer/durable", "node/invite", "node/peer/datadir", "node/command", "proxy/application", "proxy/application/preface", "fsm", "node/applications", "node/locate", "node/adopt", "node/outage", "node/directory", "node/filewatch", "node/fleet", "node/moves", "node/peer", "node/registry", "node/series", "node/traffic", "node/upstream", "node/upstream/driver", "node/webhook", "proxy", "proxy/connlog", "api", "api/client", "api/yamlfile", "proxy/route", "node/peer/credentials", "node/peer/backup", "node/peer/recovery", "proxy/listen", "node/upgrade", "proxy/handover"}, "the only place where the parts meet"},
 	"node/directory":     {[]string{"node/transit", "fsm", "proxy/session", "node/peer/durable", "node/internal/rpc"}, "it follows the table of sessions; the network and the receiver of events are behind interfaces"},
 	"node/moves":         {[]string{"fsm", "api/client", "node/fleet", "proxy", "proxy/budget", "proxy/route"}, "it decides from tables and from what the gateways answer; sessions are closed by those who have them"},
 	"node/applications":  {[]string{"fsm", "api/client", "node/peer", "node/internal/rpc"}, "it reports on applications, and carries no messages"},
 	"node/ledger":        {[]string{"node/transit", "fsm", "node/peer", "node/retained", "node/upstream/driver", "node/internal/rpc"}, "it knows where sessions are, and touches no device"},
 	"node/retained":      {[]string{"fsm", "proxy/mqtt", "proxy/application/packet"}, "it is given its connections"},
-	"node/locate":        {[]string{"fsm", "node/ledger", "node/fleet", "proxy/route", "proxy/session", "node/internal/rpc"}, "it says where a message goes, and sends none"},
+	"node/locate":        {[]string{"fsm", "node/ledger", "proxy/route", "proxy/session", "node/internal/rpc", "node/internal/locator"}, "it says where a message goes, and sends none"},
 	"node/outage":        {[]string{"fsm", "node/peer", "proxy/health"}, "it judges what gateways report, and dials nothing"},
 	"node/traffic":       {[]string{"proxy/session"}, "it reads the counters of one gateway; fleet merges the rankings"},
 	"node/series":        {[]string{"node/transit"}, "numbers over time, whatever they count"},
@@ -105,7 +105,7 @@ var rooms = map[string]room{
 	"proxy/application/preface": {[]string{"proxy/event", "proxy/mqtt", "proxy/proxyheader", "proxy/websocket"}, "the transports of device listeners on a blocking connection"},
 
 	"api/fanout":   {nil, "ground floor: jobs in parallel and in order, whatever they do"},
-	"node/command": {[]string{"node/transit", "node/ledger", "api", "api/client", "fsm", "node/fleet", "node/upstream", "proxy/route", "node/internal/rpc"}, "it decides whether and where a command is sent; upstream knows how"},
+	"node/command": {[]string{"node/transit", "node/ledger", "api", "api/client", "fsm", "node/upstream", "proxy/route", "node/internal/rpc", "node/internal/locator"}, "it decides whether and where a command is sent; upstream knows how"},
 
 	"test/harness/tables": {[]string{"fsm"}, "replicated tables without Raft, for the tests of packages that read them"},
 	"test/harness/await":  {nil, "how tests wait, whatever for"},
@@ -122,7 +122,8 @@ var rooms = map[string]room{
 	"node/peer/raftstore":           {[]string{"node/peer/durable"}, "log and snapshots, whatever the entries mean"},
 	"node/peer/raftstore/faultdisk": {[]string{"node/peer/durable"}, "a disk that fails, for the tests of the packages above"},
 
-	"node/internal/rpc": {[]string{"api/client", "fsm", "node/peer/link"}, "it gives types to calls, whatever they ask; the peer carries them"},
+	"node/internal/locator": {[]string{"fsm", "node/internal/rpc", "proxy/route"}, "it decides whom to ask and where a message goes; it lists no sessions and sends nothing"},
+	"node/internal/rpc":     {[]string{"api/client", "fsm", "node/peer/link"}, "it gives types to calls, whatever they ask; the peer carries them"},
 
 	"test/chaos":          {nil, "the chaos run itself is a test file; see the rooms below it"},
 	"test/chaos/schedule": {nil, "which faults come when follows from a seed alone"},

@@ -13,7 +13,7 @@ import (
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/node/fleet"
+	"github.com/turnout-mqtt/turnout/node/internal/locator"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/ledger"
 	"github.com/turnout-mqtt/turnout/node/upstream"
@@ -42,7 +42,7 @@ type Options struct {
 	Channels *upstream.Commander
 	Keeper   *Keeper
 	Network  Network
-	Locate   func(context.Context, []fsm.DeviceKey) []fleet.Whereabouts
+	Locate   func(context.Context, []fsm.DeviceKey) []locator.Whereabouts
 	Explain  func(route.ExplainRequest) route.Explanation
 	// Upgrading reports whether any gateway is handing over to a new process.
 	Upgrading func() bool
@@ -52,7 +52,7 @@ type Options struct {
 type Service struct {
 	o        Options
 	ids      *idClaims
-	searches *rpc.Batcher[fsm.DeviceKey, fleet.Whereabouts]
+	searches *rpc.Batcher[fsm.DeviceKey, locator.Whereabouts]
 
 	stop    context.CancelFunc // ends calls to other gateways
 	mu      sync.Mutex         // guards closed, and running.Add against Close
@@ -68,9 +68,9 @@ func New(o Options) *Service {
 		life: life, running: &s.running, network: o.Network, local: o.Keeper, links: map[fsm.GatewayID]*keeperLink{},
 		roster: func() []fsm.Gateway { return o.Tables.Topology().Gateways },
 	}
-	s.searches = &rpc.Batcher[fsm.DeviceKey, fleet.Whereabouts]{
-		Go: s.running.Go, MaxCalls: maxSearches, MaxWeight: fleet.MaxLocateKeys, Interval: callInterval, Patience: searchPatience,
-		Call: func(keys []fsm.DeviceKey) []fleet.Whereabouts { return o.Locate(life, keys) },
+	s.searches = &rpc.Batcher[fsm.DeviceKey, locator.Whereabouts]{
+		Go: s.running.Go, MaxCalls: maxSearches, MaxWeight: locator.MaxKeys, Interval: callInterval, Patience: searchPatience,
+		Call: func(keys []fsm.DeviceKey) []locator.Whereabouts { return o.Locate(life, keys) },
 	}
 	return s
 }
@@ -121,10 +121,12 @@ func (s *Service) Send(ctx context.Context, to api.Target, cmd api.Command) clie
 // PlanCommand implements api.CommandPlanner.
 func (s *Service) PlanCommand(to api.Target, cmd api.Command) client.CommandResult {
 	return s.runIfOpen(cmd.ID, func() client.CommandResult {
-		target := s.findDestination(context.Background(), to)
-		if at, carried := s.o.Tables.SessionPlace(to.Key, false); carried {
-			followSession(s.o.Tables.Topology(), &target, at)
+		found := s.findDevice(context.Background(), to.Key)
+		at, carried := s.o.Tables.SessionPlace(to.Key, false)
+		if !carried {
+			at = fsm.Place{}
 		}
+		target := s.chooseTarget(to, found, at)
 		result := client.CommandResult{Outcome: client.OutcomePlanned}
 		if why := upstream.CheckCommand(target, convertCommand(cmd)); why != "" {
 			result = rejectCommand(why)
@@ -140,13 +142,13 @@ func (s *Service) PlanCommand(to api.Target, cmd api.Command) client.CommandResu
 func (s *Service) publishCommand(
 	ctx context.Context, to api.Target, cmd api.Command,
 ) (client.CommandResult, *upstream.PendingReply) {
-	target := s.findDestination(ctx, to)
+	found := s.findDevice(ctx, to.Key)
 	at, done, err := s.o.Fence.BeginPublish(ctx, to.Key, false)
 	if err != nil {
 		return rejectCommand(err.Error()), nil
 	}
 	defer done()
-	followSession(s.o.Tables.Topology(), &target, at)
+	target := s.chooseTarget(to, found, at)
 	d := s.o.Channels.Publish(ctx, target, convertCommand(cmd))
 	if target.Parts.ClientID == "" && target.Cluster.Spec.Channel.Kind == fsm.ChannelEMQX {
 		d.Result = upstream.WithoutProof(d.Result)

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
-	"errors"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/locator"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/proxy"
@@ -18,13 +18,6 @@ import (
 )
 
 const (
-	// devicesWait is for the answers about a batch of devices. A move of 20 000 devices a second asks five times a second.
-	devicesWait = 500 * time.Millisecond
-	// silentPause is for how long a gateway is not asked about devices again after it did not answer. Most of the time it has stopped, and its sessions
-	// with it.
-	silentPause = 5 * time.Second
-	// slowTime is how long a gateway may time out before it counts as stopped.
-	slowTime = 15 * time.Second
 	// maxRefusals is how many refusals one answer explains.
 	maxRefusals = 500
 	// maxCauseBytes bounds the text of one refusal, so that an answer fits into a call.
@@ -84,7 +77,7 @@ func (f *Fleet) answerDevices(_ context.Context, r devicesRequest) (out devicesR
 		b = b[n:]
 		page, _ := f.entrance.ListSessions(proxy.SessionFilter{Key: key}, 0, devicePlaces)
 		for i := range page {
-			if !f.isRecordedDevice(key, page[i].Tenant, page[i].Node) {
+			if !locator.IsRecordedDevice(f.tables, key, page[i].Tenant, page[i].Node) {
 				continue
 			}
 			out.Places = binary.BigEndian.AppendUint32(out.Places, at)
@@ -118,52 +111,6 @@ func (f *Fleet) answerDevices(_ context.Context, r devicesRequest) (out devicesR
 		out.Refusals = append(out.Refusals, deviceRefusal{At: positions[key], Reason: e.Reason, Cause: []byte(cause), Last: e.Last.UnixMilli()})
 	}
 	return out, nil
-}
-
-// silence remembers which gateways did not answer lately.
-type silence struct {
-	excuses func(fsm.GatewayID) bool // may be nil; see TellUpgrades
-
-	mu       sync.Mutex
-	gateways map[fsm.GatewayID]silentGateway
-}
-
-// silentGateway changes as a whole: moves ask at the same time, and a pause without its reason would read as "stopped".
-type silentGateway struct {
-	until time.Time // of the pause
-	slow  time.Time // since when all requests have timed out
-}
-
-// isSlow reports whether the gateway began to time out a moment ago.
-func (g silentGateway) isSlow() bool { return time.Since(g.slow) < slowTime }
-
-func (s *silence) find(id fsm.GatewayID) silentGateway {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.gateways[id]
-}
-
-// noteOutcome records how a request ended, and reports whether the gateway may still have sessions that it did not tell.
-func (s *silence) noteOutcome(id fsm.GatewayID, err error, asked time.Time) (unsure bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if err == nil {
-		delete(s.gateways, id)
-		return false
-	}
-	if s.excuses != nil && s.excuses(id) { // it has its sessions, and may answer the next request
-		delete(s.gateways, id)
-		return true
-	}
-	g := silentGateway{until: asked.Add(silentPause)}
-	if time.Since(asked) <= devicesWait/2 && !errors.Is(err, peer.ErrUnreachable) {
-		return true // it refused the request or its answer was unusable, which does not show that it has stopped
-	}
-	if time.Since(asked) > devicesWait/2 {
-		g.slow = cmp.Or(s.gateways[id].slow, asked)
-	}
-	s.gateways[id] = g
-	return g.isSlow()
 }
 
 // FindDevices asks all gateways where devices are connected. With a since above 0, it also says why those that have no session were refused in that time.
@@ -202,30 +149,16 @@ func (f *Fleet) askForDevices(
 	for _, key := range keys {
 		request.Keys = append(binary.BigEndian.AppendUint16(request.Keys, uint16(len(key))), key...)
 	}
-	ctx, cancel := context.WithTimeout(ctx, devicesWait)
-	defer cancel()
-	now := time.Now()
-	var ids []fsm.GatewayID
-	unsure := false
-	for _, id := range f.gateways.Roster() {
-		if g := f.silent.find(id); now.Before(g.until) {
-			missing, unsure = append(missing, id), unsure || g.isSlow()
-		} else {
-			ids = append(ids, id)
-		}
-	}
 	states = make([]DeviceState, len(keys))
 	last := make([]int64, len(keys)) // refusal
-	var mu sync.Mutex                // guards both, unsure and full
-	failed := rpc.Each(ctx, ids, func(ctx context.Context, id fsm.GatewayID) error {
+	var mu sync.Mutex                // guards both, and full
+	missing, unsure := f.locator.Survey(ctx, func(ctx context.Context, id fsm.GatewayID) error {
 		reply, err := devicesCall.Ask(ctx, &f.gateways, id, request)
-		mu.Lock()
-		defer mu.Unlock()
-		// A caller that gives up learns nothing about the gateway.
-		unsure = errors.Is(ctx.Err(), context.Canceled) || f.silent.noteOutcome(id, err, now) || unsure
 		if err != nil {
 			return err
 		}
+		mu.Lock()
+		defer mu.Unlock()
 		for b := reply.Places; len(b) >= 12; b = b[12:] {
 			if at := int(binary.BigEndian.Uint32(b)); at < len(states) {
 				states[at].Places = append(states[at].Places, proxy.Place{
@@ -242,10 +175,8 @@ func (f *Fleet) askForDevices(
 		}
 		return nil
 	})
-	if missing = append(missing, failed...); unsure || slices.ContainsFunc(missing, f.gateways.Alive) {
-		for i := range states {
-			states[i].Unsure = len(states[i].Places) == 0
-		}
+	for i := range states {
+		states[i].Unsure = unsure && len(states[i].Places) == 0
 	}
 	return states, missing, full
 }

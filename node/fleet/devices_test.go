@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/locator"
 	"github.com/turnout-mqtt/turnout/proxy"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 )
@@ -50,7 +51,7 @@ func TestFindDevices(t *testing.T) {
 			t.Errorf("a gateway that does not answer was asked %d times", w.asked["b"])
 		}
 		delete(w.dead, "b")
-		time.Sleep(silentPause)
+		time.Sleep(locator.SilentPause)
 		if _, missing = w.parts["a"].FindDevices(t.Context(), keys, 0); len(missing) > 0 {
 			t.Errorf("missing %v after it came back", missing)
 		}

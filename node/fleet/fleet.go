@@ -10,6 +10,7 @@ import (
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/locator"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/series"
@@ -71,8 +72,7 @@ type Fleet struct {
 	departures  func([]byte) error  // nil: nobody follows devices that left another gateway
 	farewell    func(fsm.GatewayID) // may be nil
 
-	directory Directory // nil: Locate asks all gateways
-	silent    silence   // of gateways that were asked about devices
+	locator locator.Locator
 
 	maxDigests int // that a search for duplicates keeps in memory
 
@@ -85,10 +85,10 @@ func Build(o Options) *Fleet {
 	f := &Fleet{
 		gateways: rpc.Gateways{Tables: o.Tables, Asker: o.Asker}, tables: o.Tables, entrance: o.Entrance, drain: o.Drain,
 		alarms: o.Alarms, certificates: o.Certificates, pulses: o.Pulses, monitor: o.Monitor, meter: o.Meter,
-		directory: o.Directory, epoch: rand.Uint32() | 1, maxDigests: 1 << 20,
-		silent: silence{excuses: o.Upgrading, gateways: map[fsm.GatewayID]silentGateway{}},
+		epoch: rand.Uint32() | 1, maxDigests: 1 << 20,
 		events: newEventRing(time.Now()), history: series.New(),
 	}
+	f.locator = locator.Locator{Gateways: &f.gateways, List: f.listSessionsOf, Directory: o.Directory, Upgrading: o.Upgrading}
 	f.serveCalls(o.Mux)
 	return f
 }

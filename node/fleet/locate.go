@@ -1,122 +1,104 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/locator"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
+	"github.com/turnout-mqtt/turnout/proxy"
 )
 
-// A gateway that does not answer must not hold up a command.
-const (
-	locateWait  = 500 * time.Millisecond // for the whole search
-	ownerWait   = 100 * time.Millisecond // for the directory
-	suspectWait = 50 * time.Millisecond  // for suspected gateways, if no other one has the device
-)
+// This file has the calls with which package locator learns the sessions of some devices on one gateway.
 
-// Directory knows which gateways to ask for a device. *directory.Directory is one.
-type Directory interface {
-	// FindHolders returns the gateways that probably have sessions of a key, or the one that failed to tell.
-	FindHolders(ctx context.Context, key fsm.DeviceKey) (holders []fsm.GatewayID, late fsm.GatewayID)
-	Suspects(fsm.GatewayID) bool
-	Suspect(fsm.GatewayID)
+var locateCall = rpc.Method[locateRequest, locateReply]{Name: "sessions-locate"}
+
+type locateRequest struct {
+	Keys []fsm.DeviceKey `cbor:"1,keyasint"`
 }
 
-// Location is where a device is connected.
-type Location struct {
-	Cluster  fsm.ClusterID
-	Node     fsm.NodeID
-	ClientID string
+type locateReply struct {
+	Epoch     uint32    `cbor:"1,keyasint"`
+	Sessions  []session `cbor:"2,keyasint,omitempty"`
+	Positions []uint    `cbor:"3,keyasint,omitempty"` // of each session's key in the request
+	Cut       bool      `cbor:"4,keyasint,omitempty"` // the sessions do not fit into one reply
 }
 
-// Locate returns where the sessions of a device key are, the newest first. complete is false if a gateway that may have
-// another one did not answer. It leaves out the sessions of other tenants.
-func (f *Fleet) Locate(ctx context.Context, key fsm.DeviceKey) (at []Location, complete bool) {
-	ctx, cancel := context.WithTimeout(ctx, locateWait)
+func (f *Fleet) answerLocate(_ context.Context, r locateRequest) (locateReply, error) {
+	out, size := locateReply{Epoch: f.epoch}, 0
+	for at, key := range r.Keys {
+		page, next := f.entrance.ListSessions(proxy.SessionFilter{Key: key}, 0, maxPage)
+		for i := range page {
+			s := newSession(&page[i])
+			out.Sessions, out.Positions, size = append(out.Sessions, s), append(out.Positions, uint(at)), size+s.size()
+		}
+		if next != 0 || len(out.Sessions) > maxPage || size > maxPageBytes {
+			return locateReply{Cut: true}, nil
+		}
+	}
+	return out, nil
+}
+
+// Locator returns the one locator of this gateway.
+func (f *Fleet) Locator() *locator.Locator { return &f.locator }
+
+// listSessionsOf asks one gateway for its sessions of some keys.
+func (f *Fleet) listSessionsOf(ctx context.Context, id fsm.GatewayID, keys []fsm.DeviceKey) (out []locator.Session, _ error) {
+	if len(keys) == 1 {
+		return f.listSessionsOfKey(ctx, id, keys[0], 0)
+	}
+	reply, err := locateCall.Ask(ctx, &f.gateways, id, locateRequest{keys})
+	if reply.Cut || errors.Is(err, fsm.ErrUnsupported) {
+		return f.listKeyByKey(context.WithoutCancel(ctx), id, keys) // the gateway runs, so it is worth more time
+	}
+	for i, at := range reply.Positions {
+		if i >= len(reply.Sessions) || at >= uint(len(keys)) {
+			return nil, fsm.ErrUnknown
+		}
+		out = append(out, reply.Sessions[i].describeFor(int(at)))
+	}
+	return out, err
+}
+
+// listSessionsOfKey uses the call that every release has. position is that of the key in the search.
+func (f *Fleet) listSessionsOfKey(
+	ctx context.Context, id fsm.GatewayID, key fsm.DeviceKey, position int,
+) (out []locator.Session, _ error) {
+	reply, err := listCall.Ask(ctx, &f.gateways, id, listRequest{Key: []byte(key)})
+	for i := range reply.Sessions {
+		out = append(out, reply.Sessions[i].describeFor(position))
+	}
+	if reply.Next != 0 {
+		err = locator.ErrPartial
+	}
+	return out, err
+}
+
+// listKeyByKey is for gateways of older releases, and for more sessions than one reply holds.
+func (f *Fleet) listKeyByKey(ctx context.Context, id fsm.GatewayID, keys []fsm.DeviceKey) ([]locator.Session, error) {
+	const callers = 8 // as many connections to a gateway stay open
+	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
 	defer cancel()
-	var sessions []found
-	if f.directory != nil {
-		sessions, complete = f.searchWithDirectory(ctx, key)
-	} else {
-		sessions, complete = f.collectSessions(ctx, key, f.gateways.Roster(), locateWait)
-	}
-	return listLocations(sessions), complete
-}
-
-// listLocations puts the newest session first.
-func listLocations(sessions []found) (at []Location) {
-	slices.SortFunc(sessions, func(a, b found) int { return byAge(&b, &a) })
-	for _, s := range sessions {
-		at = append(at, Location{Cluster: s.Cluster, Node: s.Node, ClientID: string(s.ClientID)})
-	}
-	return at
-}
-
-// searchWithDirectory asks the gateways that the directory names. The directory lags behind the CONNACK, so only all
-// gateways together can say that a device is absent. Suspected ones are asked last.
-func (f *Fleet) searchWithDirectory(ctx context.Context, key fsm.DeviceKey) (sessions []found, complete bool) {
-	lookup, cancel := context.WithTimeout(ctx, ownerWait)
-	defer cancel()
-	holders, late := f.directory.FindHolders(lookup, key)
-	lastWait := suspectWait
-	if late != "" && ctx.Err() == nil {
-		f.directory.Suspect(late)
-		lastWait = locateWait // it may only be busy
-	}
-	var trusted, suspected []fsm.GatewayID
-	for _, ids := range [][]fsm.GatewayID{holders, f.gateways.Roster()} {
-		trusted, suspected = nil, nil
-		for _, id := range ids {
-			if f.directory.Suspects(id) {
-				suspected = append(suspected, id)
-			} else {
-				trusted = append(trusted, id)
+	lists, errs := make([][]locator.Session, len(keys)), make([]error, len(keys))
+	var running sync.WaitGroup
+	for first := range callers {
+		running.Go(func() {
+			for at := first; at < len(keys); at += callers {
+				lists[at], errs[at] = f.listSessionsOfKey(ctx, id, keys[at], at)
 			}
-		}
-		if sessions, complete = f.collectSessions(ctx, key, trusted, locateWait); len(sessions) > 0 {
-			return sessions, complete && len(suspected) == 0
-		}
+		})
 	}
-	sessions, answered := f.collectSessions(ctx, key, suspected, lastWait)
-	return sessions, complete && answered
+	running.Wait()
+	return slices.Concat(lists...), cmp.Or(errs...)
 }
 
-// collectSessions asks gateways for their sessions of a key.
-func (f *Fleet) collectSessions(
-	ctx context.Context, key fsm.DeviceKey, ids []fsm.GatewayID, wait time.Duration,
-) (sessions []found, complete bool) {
-	ctx, cancel := context.WithTimeout(ctx, wait)
-	defer cancel()
-	var mu sync.Mutex // guards sessions and cut
-	cut := false
-	missing := rpc.Each(ctx, ids, func(ctx context.Context, id fsm.GatewayID) error {
-		reply, err := listCall.Ask(ctx, &f.gateways, id, listRequest{Key: []byte(key)})
-		if err != nil {
-			if f.directory != nil && !errors.Is(ctx.Err(), context.Canceled) {
-				f.directory.Suspect(id)
-			}
-			return err
-		}
-		mu.Lock()
-		defer mu.Unlock()
-		cut = cut || reply.Next != 0
-		for _, s := range reply.Sessions {
-			if f.isRecordedDevice(key, s.Tenant, s.Node) {
-				sessions = append(sessions, found{sessionID{id, reply.Epoch, s.ID}, s})
-			}
-		}
-		return nil
-	})
-	return sessions, len(missing) == 0 && !cut
-}
-
-// isRecordedDevice reports whether a session is of the device that operators mean by a key, and not of another tenant.
-// At the recorded node itself, the broker makes no difference between the two.
-func (f *Fleet) isRecordedDevice(key fsm.DeviceKey, tenant fsm.Tenant, at fsm.NodeID) bool {
-	record, _ := f.tables.Device(key)
-	return record.Binding == at || f.tables.Topology().Owns(&record, tenant)
+func (s *session) describeFor(position int) locator.Session {
+	return locator.Session{
+		Location: locator.Location{Cluster: s.Cluster, Node: s.Node, ClientID: string(s.ClientID)},
+		Position: position, Tenant: s.Tenant, Since: s.Since, ID: s.ID,
+	}
 }

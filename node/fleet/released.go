@@ -1,14 +1,43 @@
 package fleet
 
 import (
+	"context"
+
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/locator"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/traffic"
 	"github.com/turnout-mqtt/turnout/proxy"
 	"github.com/turnout-mqtt/turnout/proxy/health"
 )
+
+// These names have moved to the internal package locator.
+type (
+	Directory   = locator.Directory
+	Location    = locator.Location
+	Whereabouts = locator.Whereabouts
+)
+
+// MaxLocateKeys is how many of the longest device keys fit into one call.
+const MaxLocateKeys = locator.MaxKeys
+
+// Locate returns where the sessions of a device key are, the newest first, and whether all gateways answered.
+func (f *Fleet) Locate(ctx context.Context, key fsm.DeviceKey) (at []Location, complete bool) {
+	w := f.locator.Find(ctx, key)
+	return w.At, w.Complete
+}
+
+// LocateMany is [Fleet.Locate] for up to MaxLocateKeys devices.
+func (f *Fleet) LocateMany(ctx context.Context, keys []fsm.DeviceKey) []Whereabouts {
+	return f.locator.FindMany(ctx, keys)
+}
+
+// LocateAt is [Fleet.LocateMany] for a caller that knows which gateways to ask.
+func (f *Fleet) LocateAt(ctx context.Context, keys []fsm.DeviceKey, ids []fsm.GatewayID) []Whereabouts {
+	return f.locator.FindAt(ctx, keys, ids)
+}
 
 // Released versions built a Fleet step by step. Programs that do so must finish before they open their peer.
 
@@ -45,7 +74,7 @@ func (f *Fleet) TellMonitor(m *health.Monitor) { f.monitor = m }
 func (f *Fleet) UseMeter(m *traffic.Meter) { f.meter = m }
 
 // UseDirectory sets Options.Directory.
-func (f *Fleet) UseDirectory(d Directory) { f.directory = d }
+func (f *Fleet) UseDirectory(d Directory) { f.locator.Directory = d }
 
 // TellUpgrades sets Options.Upgrading.
-func (f *Fleet) TellUpgrades(excuses func(fsm.GatewayID) bool) { f.silent.excuses = excuses }
+func (f *Fleet) TellUpgrades(excuses func(fsm.GatewayID) bool) { f.locator.Upgrading = excuses }

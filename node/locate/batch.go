@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/node/fleet"
+	"github.com/turnout-mqtt/turnout/node/internal/locator"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 )
 
@@ -18,7 +18,7 @@ const maxWaiting = 1 << 16
 
 // Batcher joins the searches that wait for their turn, so that a busy gateway makes few large calls.
 type Batcher struct {
-	searches rpc.Batcher[question, fleet.Whereabouts]
+	searches rpc.Batcher[question, locator.Whereabouts]
 }
 
 // question asks some gateways for the sessions of one device.
@@ -27,12 +27,12 @@ type question struct {
 	gateways []fsm.GatewayID
 }
 
-// NewBatcher returns a Batcher around [fleet.Fleet.LocateAt], or another search that has a timeout of its own.
-func NewBatcher(search func(context.Context, []fsm.DeviceKey, []fsm.GatewayID) []fleet.Whereabouts) *Batcher {
-	return &Batcher{rpc.Batcher[question, fleet.Whereabouts]{
-		MaxCalls: maxSearches, MaxWeight: fleet.MaxLocateKeys, Go: func(f func()) { go f() },
+// NewBatcher returns a Batcher around fleet.Fleet.LocateAt, or another search that has a timeout of its own.
+func NewBatcher(search func(context.Context, []fsm.DeviceKey, []fsm.GatewayID) []locator.Whereabouts) *Batcher {
+	return &Batcher{rpc.Batcher[question, locator.Whereabouts]{
+		MaxCalls: maxSearches, MaxWeight: locator.MaxKeys, Go: func(f func()) { go f() },
 		Joins: func(a, b question) bool { return slices.Equal(a.gateways, b.gateways) },
-		Call: func(questions []question) []fleet.Whereabouts {
+		Call: func(questions []question) []locator.Whereabouts {
 			keys := make([]fsm.DeviceKey, len(questions))
 			for i := range questions {
 				keys[i] = questions[i].key
@@ -43,7 +43,7 @@ func NewBatcher(search func(context.Context, []fsm.DeviceKey, []fsm.GatewayID) [
 }
 
 // LocateAt is for [Options].
-func (q *Batcher) LocateAt(ctx context.Context, key fsm.DeviceKey, ids []fsm.GatewayID) ([]fleet.Location, bool) {
+func (q *Batcher) LocateAt(ctx context.Context, key fsm.DeviceKey, ids []fsm.GatewayID) ([]locator.Location, bool) {
 	if q.searches.Waiting() >= maxWaiting {
 		return nil, false
 	}

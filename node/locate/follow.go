@@ -14,8 +14,9 @@ const (
 	lease = 4 * pollWait
 	// pollTimeout is longer, because a timeout costs a busy gateway a TLS handshake.
 	pollTimeout = 5 * time.Second
-	pollPause   = time.Millisecond // lets the strays of a storm share an answer
-	failPause   = 200 * time.Millisecond
+	// pollPause delays each poll, so that one answer covers many sessions that left their recorded broker together.
+	pollPause = time.Millisecond
+	failPause = 200 * time.Millisecond
 	// mournTime is how long the strays of a lost gateway stay uncertain. It may only be cut off.
 	mournTime = time.Minute
 )

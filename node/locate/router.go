@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/node/fleet"
+	"github.com/turnout-mqtt/turnout/node/internal/locator"
 	"github.com/turnout-mqtt/turnout/node/ledger"
 	"github.com/turnout-mqtt/turnout/proxy/route"
 )
@@ -33,7 +32,7 @@ type Options struct {
 	Strays  *Strays // of this gateway
 	Network Network
 	// LocateAt asks gateways for the sessions of a key; see [Batcher].
-	LocateAt func(context.Context, fsm.DeviceKey, []fsm.GatewayID) (at []fleet.Location, complete bool)
+	LocateAt func(context.Context, fsm.DeviceKey, []fsm.GatewayID) (at []locator.Location, complete bool)
 	// Explain says where a device would connect now.
 	Explain func(route.ExplainRequest) route.Explanation
 	Fence   *ledger.Fence // may be nil
@@ -50,12 +49,6 @@ type Router struct {
 	mu        sync.Mutex // guards the rest; only Network.Alive is called under it
 	followers map[fsm.GatewayID]*follower
 	used      time.Time
-}
-
-// templates caches the device topics of one topology.
-type templates struct {
-	of   *fsm.Topology
-	list []fsm.TopicTemplate
 }
 
 // NewRouter returns a Router, which must be closed.
@@ -80,7 +73,7 @@ func (r *Router) Route(
 	ctx context.Context, topic string, retain bool, clusters []fsm.ClusterName,
 ) (legs []fsm.Leg, done func(), err error) {
 	for {
-		if legs, done, err = r.followSession(ctx, topic, retain); err == nil {
+		if legs, done, err = r.findLegs(ctx, topic, retain); err == nil {
 			if legs, err = r.keepListed(legs, clusters); err == nil {
 				return legs, done, nil
 			}
@@ -94,19 +87,28 @@ func (r *Router) Route(
 	}
 }
 
-// followSession is findLegs, except that a carried session decides while it is not where its device is. The tables
-// know its place also if a gateway is silent. done may be nil, and may come with an error.
-func (r *Router) followSession(ctx context.Context, topic string, retain bool) (_ []fsm.Leg, done func(), _ error) {
-	key, legs, err := r.findLegs(ctx, topic)
-	if key == "" || err != nil && !errors.Is(err, fsm.ErrPlaceUncertain) {
+// findLegs returns where a message goes now. done may be nil, and may come with an error.
+func (r *Router) findLegs(ctx context.Context, topic string, retain bool) (legs []fsm.Leg, done func(), _ error) {
+	facts, to, err := r.findDevice(ctx, topic)
+	if facts.Key == "" {
+		legs, err = r.findOtherLegs()
 		return legs, nil, err
 	}
-	at, done, held := r.Fence.BeginPublish(ctx, key, retain)
+	if err != nil && !errors.Is(err, fsm.ErrPlaceUncertain) {
+		return nil, nil, err
+	}
+	carried, done, held := r.Fence.BeginPublish(ctx, facts.Key, retain)
 	if held != nil {
 		return nil, nil, held
 	}
-	if c := r.Tables.Topology().ClusterByID(at.Cluster); c != nil && !slices.Contains(legs, c.LegOf(at.Node)) {
-		return []fsm.Leg{c.LegOf(at.Node)}, done, nil
+	topo := r.Tables.Topology()
+	if facts.Carried = carried; carried != (fsm.Place{}) {
+		to, err = locator.Choose(topo, &facts, locator.ForApplication)
+	}
+	for _, at := range to.Places {
+		if c := topo.ClusterByID(at.Cluster); c != nil && !slices.Contains(legs, c.LegOf(at.Node)) {
+			legs = append(legs, c.LegOf(at.Node))
+		}
 	}
 	return legs, done, err
 }
@@ -126,107 +128,84 @@ func (r *Router) keepListed(legs []fsm.Leg, clusters []fsm.ClusterName) ([]fsm.L
 	return legs, nil
 }
 
-// findLegs returns the device that a topic names, if any, and where the message goes. The shortest known key wins, so
-// a device called "a/commands" cannot attract the messages of "a".
-func (r *Router) findLegs(ctx context.Context, topic string) (fsm.DeviceKey, []fsm.Leg, error) {
-	topo, t := r.Tables.Topology(), r.templates.Load()
-	if t == nil || t.of != topo {
-		t = &templates{topo, topo.DeviceTopics()}
-		r.templates.Store(t)
-	}
-	var unknown []fsm.DeviceKey
-	slashes := fsm.IdentitySlashes(topo.Settings.Identity)
-	for _, template := range t.list {
-		for key := range template.Keys(topic) {
-			if strings.Count(string(key), "/") < slashes || len(unknown) == maxKeys {
-				continue
-			}
-			if legs, err := r.locateDevice(ctx, key); !errors.Is(err, fsm.ErrUnknownDevice) {
-				return key, legs, err
-			}
-			unknown = append(unknown, key)
+// findDevice returns the device that a topic names, and its destination. The key is empty if the topic names none. The
+// shortest known key wins, so a device called "a/commands" cannot attract the messages of "a".
+func (r *Router) findDevice(ctx context.Context, topic string) (f locator.Facts, to locator.Destination, err error) {
+	var first locator.Facts // of the keys that are not known
+	tried := 0
+	for key := range r.readKeys(topic) {
+		f = r.gatherFacts(ctx, key)
+		if to, err = locator.Choose(r.Tables.Topology(), &f, locator.ForApplication); !errors.Is(err, fsm.ErrUnknownDevice) {
+			return f, to, err
+		}
+		if tried++; tried == 1 {
+			first = f
+		} else if tried == maxKeys {
+			break
 		}
 	}
-	switch other := topo.Settings.OtherTopics; {
-	case len(unknown) > 0:
-		legs, err := r.predictUnrecorded(topo, unknown[0])
-		return unknown[0], legs, err
-	case other.Kind == fsm.OtherTopicsAll:
-		return "", topo.LegsOf([]fsm.ClusterName{fsm.AllClusters}), nil
-	case other.Kind == fsm.OtherTopicsCluster:
+	if tried > 0 {
+		if first.Home, err = r.predictHome(first.Key); err == nil {
+			to, err = locator.Choose(r.Tables.Topology(), &first, locator.ForApplication)
+		}
+	}
+	return first, to, err
+}
+
+// findOtherLegs returns where a message goes whose topic names no device.
+func (r *Router) findOtherLegs() ([]fsm.Leg, error) {
+	topo := r.Tables.Topology()
+	switch other := topo.Settings.OtherTopics; other.Kind {
+	case fsm.OtherTopicsAll:
+		return topo.LegsOf([]fsm.ClusterName{fsm.AllClusters}), nil
+	case fsm.OtherTopicsCluster:
 		if c := topo.Cluster(other.Cluster); c != nil && c.OnStandby {
 			other.Cluster = c.Spec.Standby
 		}
-		return "", topo.LegsOf([]fsm.ClusterName{other.Cluster}), nil
+		return topo.LegsOf([]fsm.ClusterName{other.Cluster}), nil
 	}
-	return "", nil, fsm.ErrOtherTopic
+	return nil, fsm.ErrOtherTopic
 }
 
-// locateDevice returns the legs of a device's connections, or the one at which it will look for its session.
-func (r *Router) locateDevice(ctx context.Context, key fsm.DeviceKey) ([]fsm.Leg, error) {
+// gatherFacts reads the record of a device. It asks for sessions only where the filters cannot vouch for the record.
+func (r *Router) gatherFacts(ctx context.Context, key fsm.DeviceKey) locator.Facts {
 	rec := readRecord(r.Tables, key)
-	hasHome := rec.leg != fsm.Leg{} && !rec.cluster.OnStandby
+	hasHome := rec.leg != fsm.Leg{} && !rec.home.Cluster.OnStandby
 	s := r.surveyFilters(&rec, false)
-	legs, complete := r.askForLegs(ctx, key, s.doubted)
-	askAll := !hasHome || s.blind || !complete // only a session, or the answers of all, can settle it
-	if len(legs) > 0 {
-		askAll = hasHome && !slices.Equal(legs, []fsm.Leg{rec.leg}) // there may be a newer session at home
+	found := r.askDoubted(ctx, key, s)
+	askAll := !hasHome || !found.Complete // only a session, or the answers of all, can settle it
+	if len(found.At) > 0 {                // if one is away, there may be a newer session at home
+		askAll = hasHome && slices.ContainsFunc(found.At, func(at locator.Location) bool { return !rec.isAtHome(at.Cluster, at.Node) })
 	}
 	if askAll && s.vouching > 0 {
-		s = r.surveyFilters(&rec, true)
-		legs, complete = r.askForLegs(ctx, key, s.doubted)
+		found = r.askDoubted(ctx, key, r.surveyFilters(&rec, true))
 	}
-	switch {
-	case len(legs) > 0:
-		return legs, nil
-	case s.blind || !complete:
-		return nil, fsm.ErrPlaceUncertain
-	case hasHome:
-		return []fsm.Leg{rec.leg}, nil
-	case rec.cluster == nil:
-		return nil, fsm.ErrUnknownDevice
-	}
-	e := r.Explain(route.ExplainRequest{Key: key})
-	if c := r.Tables.Topology().Cluster(e.Cluster); c != nil && len(e.Candidates) > 0 {
-		return []fsm.Leg{c.LegOf(e.Candidates[0].ID)}, nil
-	}
-	if e.Refused == route.Blocked || e.Refused == route.RuleRefuses {
-		return nil, fsm.ErrUnknownDevice
-	}
-	return nil, fsm.ErrPlaceUncertain
+	return locator.Facts{Key: key, Home: rec.home, Recorded: rec.home.Cluster != nil, Found: found, Explain: r.Explain}
 }
 
-// askForLegs returns the leg of the newest session of each client identifier under a key.
-func (r *Router) askForLegs(ctx context.Context, key fsm.DeviceKey, ids []fsm.GatewayID) (legs []fsm.Leg, _ bool) {
-	if len(ids) == 0 {
-		return nil, true
+// askDoubted asks the gateways whose filters do not vouch for the record.
+func (r *Router) askDoubted(ctx context.Context, key fsm.DeviceKey, s survey) locator.Whereabouts {
+	if len(s.doubted) == 0 {
+		return locator.Whereabouts{Complete: !s.blind}
 	}
-	sessions, complete := r.LocateAt(ctx, key, ids)
-	topo, seen := r.Tables.Topology(), map[string]bool{}
-	for _, s := range sessions {
-		if c := topo.ClusterByID(s.Cluster); c == nil {
-			complete = false
-		} else if leg := c.LegOf(s.Node); !seen[s.ClientID] && !slices.Contains(legs, leg) {
-			legs = append(legs, leg)
-		}
-		seen[s.ClientID] = s.ClientID != ""
-	}
-	return legs, complete
+	at, complete := r.LocateAt(ctx, key, s.doubted)
+	return locator.Whereabouts{At: at, Complete: complete && !s.blind}
 }
 
-// predictUnrecorded serves absent devices of clusters that record none, if the key alone decides their cluster.
-func (r *Router) predictUnrecorded(topo *fsm.Topology, key fsm.DeviceKey) ([]fsm.Leg, error) {
+// predictHome serves absent devices of clusters that record none, if the key alone decides their cluster.
+func (r *Router) predictHome(key fsm.DeviceKey) (locator.Home, error) {
+	topo := r.Tables.Topology()
 	if !topo.Settings.Unknown.Lasting() {
-		return nil, fsm.ErrUnknownDevice
+		return locator.Home{}, fsm.ErrUnknownDevice
 	}
 	e := r.Explain(route.ExplainRequest{Key: key})
 	switch c := topo.Cluster(e.Cluster); {
 	case e.Refused == route.NotReady:
-		return nil, fsm.ErrPlaceUncertain
+		return locator.Home{}, fsm.ErrPlaceUncertain
 	case c == nil, !c.Spec.NotSticky, len(e.Candidates) == 0,
 		slices.ContainsFunc(e.Skipped, func(s route.SkippedRule) bool { return s.Unknown }):
-		return nil, fsm.ErrUnknownDevice
+		return locator.Home{}, fsm.ErrUnknownDevice
 	default:
-		return []fsm.Leg{c.LegOf(e.Candidates[0].ID)}, nil
+		return locator.Home{Cluster: c, Node: e.Candidates[0].ID}, nil
 	}
 }

@@ -1,7 +1,6 @@
 package locate
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"math/rand/v2"
@@ -10,6 +9,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/locator"
 	"github.com/turnout-mqtt/turnout/proxy/session"
 )
 
@@ -56,24 +56,29 @@ func (f *filter) vouchesFor(r *record) bool {
 // record is what the tables say about a device key.
 type record struct {
 	bucket  uint16
-	cluster *fsm.Cluster // nil: none
-	leg     fsm.Leg      // zero: the tables do not name one
-	version uint64       // Raft index of the last change that may have affected leg
-	index   uint64       // the tables had reached it before they were read
+	home    locator.Home
+	leg     fsm.Leg // zero: the tables do not name one
+	version uint64  // Raft index of the last change that may have affected leg
+	index   uint64  // the tables had reached it before they were read
 }
 
 func readRecord(tables *fsm.Tables, key fsm.DeviceKey) record {
 	r := record{bucket: bucketOf(key), index: tables.Index()}
 	device, _ := tables.Device(key)
 	topo := tables.Topology()
-	if r.cluster = topo.ClusterByID(device.Cluster); r.cluster == nil {
-		return r
-	}
-	r.version = max(device.Version, r.cluster.Version, topo.Settings.Version) // a restore changes the last one
-	if node, ok := r.cluster.Node(cmp.Or(device.Pin, device.Binding)); ok || r.cluster.Spec.NodesShare() {
-		r.leg = r.cluster.LegOf(node.ID)
+	r.home = locator.FindHome(topo, &device)
+	if c := r.home.Cluster; c != nil {
+		r.version = max(device.Version, c.Version, topo.Settings.Version) // a restore changes the last one
+		if r.home.Node != 0 || c.Spec.NodesShare() {
+			r.leg = c.LegOf(r.home.Node)
+		}
 	}
 	return r
+}
+
+// isAtHome reports whether a session at a place is at the recorded leg.
+func (r *record) isAtHome(cluster fsm.ClusterID, node fsm.NodeID) bool {
+	return r.home.Cluster != nil && r.home.Cluster.ID == cluster && r.home.Cluster.LegOf(node) == r.leg
 }
 
 // Strays keeps the filter of this gateway while somebody follows it.
@@ -100,7 +105,7 @@ func (s *Strays) NoteSession(one *session.Session) {
 		return
 	}
 	r := readRecord(s.tables, one.Key)
-	away := r.cluster == nil || r.cluster.ID != one.Place.Cluster || r.cluster.LegOf(one.Place.Node) != r.leg
+	away := !r.isAtHome(one.Place.Cluster, one.Place.Node)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, f := range [...]*filter{s.current, s.next} {

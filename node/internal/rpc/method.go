@@ -25,6 +25,9 @@ import (
 // DefaultTimeout is how long a gateway gets to answer, unless the Method says otherwise.
 const DefaultTimeout = 2 * time.Second
 
+// ErrUnreachable says that a request cannot have reached the other gateway.
+var ErrUnreachable = link.ErrUnreachable
+
 // Handler answers an encoded request.
 type Handler = link.NamedCall
 
