@@ -3,6 +3,8 @@ package proxy
 import (
 	"fmt"
 	"math/rand/v2"
+	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,7 +15,21 @@ import (
 func TestGatewayCountsItsPorts(t *testing.T) {
 	// The kernel also lists what earlier tests left in TIME_WAIT, so the broker gets an address of its own.
 	host := fmt.Sprintf("127.%d.%d.%d", 1+rand.IntN(254), rand.IntN(256), 1+rand.IntN(254))
-	w := gatewayBefore(t, newBrokerAt(t, "w1", host), testConfig())
+	b := newBrokerAt(t, "w1", host)
+	w := gatewayBefore(t, b, testConfig())
+	// Connections to the same port of another host do not count.
+	stranger, err := net.Listen("tcp", strings.Replace(b.addr(), host, "127.255.0.1", 1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stranger.Close()
+	for range 7 {
+		conn, err := net.Dial("tcp", stranger.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+	}
 	for i := range 3 {
 		w.connect(packet3(fmt.Sprint("dev-", i)), accept3)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"net"
 	"net/netip"
@@ -55,6 +56,7 @@ func (p *SourcePorts) InUse() float64 { return math.Float64frombits(p.share.Load
 func (p *SourcePorts) Check(topo *fsm.Topology, now time.Time) (shortage string, err error) {
 	low, high := PortRange()
 	used, err := connectionsTo(nodePorts(topo), low, high)
+	maps.DeleteFunc(used, func(pair portPair, _ int) bool { return !mayBeNode(topo, pair.to) })
 	return p.describeShortage(used, int(high)-int(low)+1, now), err
 }
 
@@ -71,6 +73,23 @@ func nodePorts(topo *fsm.Topology) (ports []uint16) {
 	}
 	slices.Sort(ports)
 	return slices.Compact(ports)
+}
+
+// mayBeNode reports whether an address may be that of a broker node. Another host can use the same port. A node with a
+// DNS name, or without a specific address, matches every host.
+func mayBeNode(topo *fsm.Topology, to netip.AddrPort) bool {
+	port := ":" + strconv.Itoa(int(to.Port()))
+	for _, c := range topo.Clusters {
+		for i := range c.Nodes {
+			if address := c.Nodes[i].Address; strings.HasSuffix(address, port) {
+				node, err := netip.ParseAddrPort(address)
+				if err != nil || node.Addr().IsUnspecified() || node.Addr().Unmap().WithZone("") == to.Addr() {
+					return true
+				}
+			}
+		}
+	}
+	return false
 }
 
 // describeShortage keeps the largest share of the ports in use and describes a shortage. of is how many ports there are
