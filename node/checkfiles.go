@@ -14,7 +14,7 @@ import (
 // names all that it would refuse, a line each. It also tests the directory for scheduled backups. The configuration must be valid.
 func (c *Config) CheckFiles() error {
 	return c.locate(errors.Join(proxy.CheckFiles(c.Config), api.CheckFiles(c.API), peer.CheckFiles(c.Peer, c.Name), webhook.CheckFiles(c.Webhook), registry.CheckFiles(c.Registry),
-		c.Backup.checkDir()))
+		c.Backup.CheckDir()))
 }
 
 // Warnings returns what is allowed, but probably a mistake, in the files that the configuration names.

@@ -194,7 +194,7 @@ func (c *Config) Validate() error {
 	wrong(c.Name == "" || len(c.Name) > fsm.MaxNameBytes, "name: must be 1 to %d bytes", fsm.MaxNameBytes)
 	wrong(len(c.Zone) > fsm.MaxNameBytes, "zone: must be at most %d bytes", fsm.MaxNameBytes)
 	wrong(c.DataDir == "", "data_dir: must name a directory")
-	errs = append(errs, c.Config.Validate(), c.API.Validate(), c.Peer.Validate(), c.Peer.TLS.CheckName(c.Name), c.Upstream.Validate(), c.Backup.validate(), c.Webhook.Validate(), c.Registry.Validate())
+	errs = append(errs, c.Config.Validate(), c.API.Validate(), c.Peer.Validate(), c.Peer.TLS.CheckName(c.Name), c.Upstream.Validate(), c.Backup.Validate(), c.Webhook.Validate(), c.Registry.Validate())
 	wrong(c.Webhook.URL != "" && !c.Takeover, "webhook.url: needs takeover: true, or gateways would not know which devices have moved")
 	wrong(c.Webhook.URL != "" && c.ConnectionLogBytes == 0, "webhook.url: needs connection_log_bytes above 0")
 	if _, err := route.ParseIdentity(c.Bootstrap.Identity); err != nil {

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/turnout-mqtt/turnout/node/internal/duty"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/invite"
 )
 
@@ -20,7 +22,7 @@ func (c *Config) findEarlierCluster() string {
 	if _, err := os.Stat(filepath.Join(c.DataDir, fileBrokers)); err == nil {
 		return c.DataDir + " holds files of an earlier cluster"
 	}
-	if names, _ := backupNames(c.Backup.Dir); len(names) > 0 {
+	if names, _ := duty.ListBackupNames(c.Backup.Dir); len(names) > 0 {
 		return c.Backup.Dir + " holds backups of an earlier cluster"
 	}
 	return ""
@@ -28,12 +30,7 @@ func (c *Config) findEarlierCluster() string {
 
 // closeWhileDetached ends the sessions that began before the gateway learned that its tables are not the cluster's.
 func (n *Node) closeWhileDetached(ctx context.Context) {
-	for {
-		select {
-		case <-time.After(detachedPoll):
-		case <-ctx.Done():
-			return
-		}
+	for sleep.For(ctx, detachedPoll) {
 		if n.peer.Detached() {
 			n.gateway.CloseDetached(ctx, n.config.Shutdown.CloseRate)
 		}

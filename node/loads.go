@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 )
 
 // Pause between two counts of the sessions of all gateways. A gateway asks and answers at most ten questions a second, however many gateways there are.
@@ -27,7 +28,7 @@ func followLoads(ctx context.Context, tables *fsm.Tables, count func(context.Con
 				sessions = nil
 			}
 			tell(sessions, gateways)
-			waitFor(ctx, max(loadPause, time.Duration(len(topo.Gateways))*loadPausePerPeer))
+			sleep.For(ctx, max(loadPause, time.Duration(len(topo.Gateways))*loadPausePerPeer))
 		}
 		tell(nil, 0)
 	}

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/test/harness/tables"
 )
 
@@ -41,15 +42,15 @@ func TestFollowLoads(t *testing.T) {
 			t.Errorf("%d counts, the last said %v", n, told())
 		}
 		answering.Store(0)
-		waitFor(ctx, 2*loadPause)
+		sleep.For(ctx, 2*loadPause)
 		synctest.Wait()
 		if told() != nil {
 			t.Errorf("nobody answered, and the gateway was told %v", told())
 		}
 		rows.Write(&fsm.PutSettings{Unknown: &fsm.Policy{Kind: fsm.PolicyRefuse}})
-		waitFor(ctx, 2*loadPause)
+		sleep.For(ctx, 2*loadPause)
 		before := counts.Load()
-		waitFor(ctx, 10*loadPause)
+		sleep.For(ctx, 10*loadPause)
 		if n := counts.Load(); n != before {
 			t.Errorf("%d counts under the policy refuse", n-before)
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/directory"
 	"github.com/turnout-mqtt/turnout/node/filewatch"
 	"github.com/turnout-mqtt/turnout/node/fleet"
+	"github.com/turnout-mqtt/turnout/node/internal/duty"
 	"github.com/turnout-mqtt/turnout/node/ledger"
 	"github.com/turnout-mqtt/turnout/node/locate"
 	"github.com/turnout-mqtt/turnout/node/moves"
@@ -73,8 +74,8 @@ type Node struct {
 	identity  *identityAlarm
 	invites   *invites
 	brokers   brokerList
-	backups   *backups
-	expiry    *expiry
+	backups   *duty.Backups
+	expiry    *duty.Expiry
 	moves     *moves.Moves
 	fence     *ledger.Fence
 	ledger    *ledger.Ledger
@@ -156,10 +157,12 @@ func New(c Config, o Options) (*Node, error) {
 	n.invites.peer = n.peer
 	n.fleet.TellAlarms(func() []peer.Alarm { return n.peer.Status().Alarms })
 	n.fleet.TellCertificates(n.certificates)
-	if n.expiry, err = newExpiry(n.tables, n.peer, part("expiry"), o.Registerer); err != nil {
+	if n.expiry, err = duty.NewExpiry(n.tables, n.peer, part("expiry"), o.Registerer); err != nil {
 		return nil, err
 	}
-	if n.backups, err = newBackups(c.Backup, n.peer, part("backup"), o.Registerer); err != nil {
+	if n.backups, err = duty.NewBackups(duty.BackupOptions{
+		Config: c.Backup, ClusterID: n.peer.ClusterID, Save: snapshots{n.peer}.Save, SetAlarm: n.peer.SetBackupAlarm, Logger: part("backup"),
+	}, o.Registerer); err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
 	}
 	guard, err := driver.NewGuard(c.Upstream)
@@ -302,18 +305,21 @@ func (n *Node) openListeners(ctx context.Context) (context.Context, error) {
 	n.wg.Go(func() { n.closeWhileDetached(duties) })
 	n.wg.Go(func() { n.watchPorts(duties) })
 	if n.config.Backup.Dir != "" {
-		n.wg.Go(func() { n.peer.RunWhileLeader(duties, n.backups.run) })
+		n.wg.Go(func() { n.peer.RunWhileLeader(duties, n.backups.Lead) })
 	}
-	n.wg.Go(func() { n.expiry.observe(duties) })
-	n.wg.Go(func() { n.peer.RunWhileLeader(duties, n.expiry.lead) })
+	n.wg.Go(func() { n.expiry.WatchDays(duties) })
+	n.wg.Go(func() { n.peer.RunWhileLeader(duties, n.expiry.Lead) })
 	n.wg.Go(func() { n.gateway.Monitor().Run(duties) })
 	judge := &outage.Judge{
 		Tables: n.tables, Propose: n.peer.Propose, AskSelf: n.gateway.Monitor().Answer, AskAll: n.fleet.GatherEvidence,
 		SetAlarm: n.peer.SetAlarm, Logger: n.log.With("part", "outage"), Upgrading: n.isAnyGatewayUpgrading,
 	}
 	n.wg.Go(func() { n.peer.RunWhileLeader(duties, judge.Lead) })
-	s := &standbys{tables: n.tables, proposer: n.peer, pulses: n.fleet.Pulses, alarm: func(text string) { n.peer.SetAlarm(peer.AlarmStandby, text) }, log: n.log.With("part", "standby")}
-	n.wg.Go(func() { n.peer.RunWhileLeader(duties, s.lead) })
+	standby := &duty.Standby{
+		Tables: n.tables, Proposer: n.peer, Pulses: n.fleet.Pulses, Logger: n.log.With("part", "standby"),
+		SetAlarm: func(text string) { n.peer.SetAlarm(peer.AlarmStandby, text) },
+	}
+	n.wg.Go(func() { n.peer.RunWhileLeader(duties, standby.Lead) })
 	n.wg.Go(func() { n.peer.RunWhileLeader(duties, n.moves.Lead) })
 	n.wg.Go(func() {
 		n.peer.RunWhileLeader(duties, func(ctx context.Context) {

@@ -147,7 +147,11 @@ func TestCloseWithHungBackup(t *testing.T) {
 	n := newNode(t, c)
 	hung, mended := make(chan struct{}), make(chan struct{})
 	defer close(mended)
-	n.backups.wait = func(context.Context, time.Duration) { close(hung); <-mended } // as a call of the kernel does, whatever the context says
+	n.backups.Save = func(context.Context, io.Writer) error { // ignores its context, as a system call does
+		close(hung)
+		<-mended
+		return io.ErrClosedPipe
+	}
 	if err := n.Open(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/duty"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/peer/backup"
 )
@@ -28,7 +29,7 @@ func (s snapshots) Restore(ctx context.Context, r io.Reader, o client.RestoreOpt
 		return client.RestoreResult{}, backupError(err)
 	}
 	return client.RestoreResult{
-		DryRun: o.DryRun, Backup: backupJSON(report.Header), Index: report.Tables.Checksum.Index, Checksum: report.Tables.Checksum.String(),
+		DryRun: o.DryRun, Backup: duty.DescribeBackup(report.Header), Index: report.Tables.Checksum.Index, Checksum: report.Tables.Checksum.String(),
 		Devices: report.Tables.Devices, Clusters: report.Tables.Clusters,
 	}, nil
 }

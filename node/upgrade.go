@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/upgrade"
 	"github.com/turnout-mqtt/turnout/proxy/handover"
 )
@@ -152,9 +153,9 @@ func (n *Node) Retire(ctx context.Context) error {
 		}
 	})
 	if next.APIMoved {
-		waitFor(ctx, movedAPIShare)
+		sleep.For(ctx, movedAPIShare)
 	}
-	waitFor(ctx, lastRequestsShare)
+	sleep.For(ctx, lastRequestsShare)
 	return n.closeParts(ctx)
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/upgrade"
 	"github.com/turnout-mqtt/turnout/proxy/handover"
 )
@@ -180,6 +181,6 @@ func (o *outgoing) retryStep(ctx context.Context, name string, step func() error
 	for err := step(); err != nil && ctx.Err() == nil; err = step() {
 		o.n.upgrader.stranded.Store(true)
 		o.n.upgrader.Logger.Error("rollback of the upgrade failed; retrying", "step", name, "error", err)
-		waitFor(ctx, resumeRetry)
+		sleep.For(ctx, resumeRetry)
 	}
 }

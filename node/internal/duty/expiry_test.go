@@ -1,4 +1,4 @@
-package node
+package duty
 
 import (
 	"context"
@@ -38,7 +38,7 @@ func newAging(t *testing.T) *aging {
 	return a
 }
 
-// Propose implements proposer.
+// Propose implements Proposer.
 func (a *aging) Propose(_ context.Context, cmd fsm.Command) (fsm.Result, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -95,9 +95,9 @@ func (a *aging) bind(prefix string, n int) {
 func (a *aging) day() int { return int(a.Topology().Day) }
 
 // gateway is the expiry of a gateway that starts now.
-func (a *aging) gateway() *expiry {
+func (a *aging) gateway() *Expiry {
 	a.t.Helper()
-	e, err := newExpiry(a.Tables, a, slog.New(slog.DiscardHandler), prometheus.NewRegistry())
+	e, err := NewExpiry(a.Tables, a, slog.New(slog.DiscardHandler), prometheus.NewRegistry())
 	if err != nil {
 		a.t.Fatal(err)
 	}
@@ -123,7 +123,7 @@ func TestDaysAre24HoursLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAging(t)
 		begin := time.Now()
-		stop := running(a.gateway().lead)
+		stop := running(a.gateway().Lead)
 		defer stop()
 		after(24*time.Hour - time.Second)
 		if a.day() != 0 {
@@ -146,17 +146,17 @@ func TestFreshLeaderWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAging(t)
 		first := a.gateway()
-		stop := running(first.lead)
+		stop := running(first.Lead)
 		after(25 * time.Hour)
 		if a.day() != 1 {
 			t.Fatalf("day %d", a.day())
 		}
 		watched := a.gateway() // started an hour after the day began
-		watching := running(watched.observe)
+		watching := running(watched.WatchDays)
 		after(2 * time.Hour)
 		stop()
 
-		stop = running(watched.lead)
+		stop = running(watched.Lead)
 		after(24*time.Hour - 2*time.Hour - time.Second)
 		if a.day() != 1 {
 			t.Errorf("day %d: a gateway that has not seen the day begin counts from its start", a.day())
@@ -170,12 +170,12 @@ func TestFreshLeaderWaits(t *testing.T) {
 		watching()
 
 		follower := a.gateway()
-		watching = running(follower.observe)
+		watching = running(follower.WatchDays)
 		defer watching()
 		after(5 * time.Hour)
 		a.apply(&fsm.AdvanceDay{From: 2}) // by a leader that it hears of
 		after(23 * time.Hour)
-		stop = running(follower.lead)
+		stop = running(follower.Lead)
 		defer stop()
 		after(time.Hour - time.Second)
 		if a.day() != 3 {
@@ -199,7 +199,7 @@ func TestOnlyTheMonotonicClockCounts(t *testing.T) {
 		var monotonic time.Duration
 		e.elapsed = func() time.Duration { mu.Lock(); defer mu.Unlock(); return monotonic }
 		pass := func(d time.Duration) { mu.Lock(); defer mu.Unlock(); monotonic += d }
-		stop := running(e.lead)
+		stop := running(e.Lead)
 		defer stop()
 		after(365 * 24 * time.Hour)
 		if a.day() != 0 || a.Status().Devices != 10 {
@@ -218,7 +218,7 @@ func TestDayIsTriedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAging(t)
 		a.setRefuse(fsm.NewError(fsm.CodeNoLeader, "", "no leader"))
-		stop := running(a.gateway().lead)
+		stop := running(a.gateway().Lead)
 		defer stop()
 		after(30 * time.Hour)
 		a.setRefuse(nil)
@@ -246,7 +246,7 @@ func TestUnseenBindingsExpire(t *testing.T) {
 			there = append(there, fsm.DeviceKey(fmt.Sprintf("there-%d", i)))
 		}
 		e := a.gateway()
-		stop := running(e.lead)
+		stop := running(e.Lead)
 		defer stop()
 		for range 30 {
 			after(24 * time.Hour)
@@ -284,7 +284,7 @@ func TestSweepIsTriedAgain(t *testing.T) {
 		a.apply(&fsm.PutSettings{Expiry: &fsm.ExpiryChange{Days: new(uint32(1))}})
 		a.bind("gone", 10)
 		a.apply(&fsm.AdvanceDay{From: 0})
-		stop := running(a.gateway().lead)
+		stop := running(a.gateway().Lead)
 		defer stop()
 		after(time.Minute)
 		a.setRefuse(fsm.NewError(fsm.CodeUnknown, "", "lost"))

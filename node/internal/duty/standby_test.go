@@ -1,4 +1,4 @@
-package node
+package duty
 
 import (
 	"testing"
@@ -32,7 +32,7 @@ func TestStandbySwitches(t *testing.T) {
 		{"still silent for one", true, 2, []proxy.Pulse{answers(time.Hour), silent(time.Second)}, false},
 	} {
 		cluster := &fsm.Cluster{Name: "west", OnStandby: c.on, Spec: fsm.ClusterSpec{Standby: "east", StandbyAfter: 60, StandbyReturn: 120}}
-		if got := standbySwitches(cluster, c.views, c.gateways); got != c.want {
+		if got := shouldSwitchStandby(cluster, c.views, c.gateways); got != c.want {
 			t.Errorf("%s: %v", c.name, got)
 		}
 	}

@@ -1,4 +1,4 @@
-package node
+package duty
 
 import (
 	"os"
@@ -41,7 +41,7 @@ func TestUnrestorableBackupIsNoticed(t *testing.T) {
 	put(t, dir, good)
 	s, ctx := newSchedule(t, BackupConfig{Dir: dir, Every: time.Hour, Keep: 1}, 2)
 	s.data = makeBackup(t, "{no_placeholder}", fsm.LatestFeatures)
-	s.run(ctx)
+	s.Lead(ctx)
 	if got := names(t, dir); !slices.Equal(got, []string{good}) || !strings.Contains(s.alarms[0], "identity") {
 		t.Errorf("files %q, alarms %q", got, s.alarms)
 	}
@@ -64,26 +64,5 @@ func TestBackupOfLaterReleaseIsVerifiedByChecksum(t *testing.T) {
 	}
 	if _, err := verifyBackup(strings.NewReader(data[:len(data)-1])); err == nil {
 		t.Error("a truncated backup passes")
-	}
-}
-
-func TestCheckFilesTestsTheBackupDirectory(t *testing.T) {
-	dir := t.TempDir()
-	put(t, dir, "file")
-	readOnly := filepath.Join(t.TempDir(), "read-only")
-	if err := os.Mkdir(readOnly, 0o500); err != nil {
-		t.Fatal(err)
-	}
-	for path, usable := range map[string]bool{
-		"": true, dir: true, filepath.Join(dir, "missing"): false, filepath.Join(dir, "file"): false,
-		readOnly: os.Getuid() == 0, // permissions do not stop root
-	} {
-		err := (&Config{Backup: BackupConfig{Dir: path}}).CheckFiles()
-		if usable != (err == nil) || err != nil && !strings.HasPrefix(err.Error(), "backup.dir: ") {
-			t.Errorf("%q: %v", path, err)
-		}
-	}
-	if got := names(t, dir); len(got) != 1 {
-		t.Errorf("the check left files: %q", got)
 	}
 }

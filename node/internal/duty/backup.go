@@ -1,4 +1,4 @@
-package node
+package duty
 
 import (
 	"errors"
@@ -10,16 +10,19 @@ import (
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/peer/backup"
+	"github.com/turnout-mqtt/turnout/node/peer/durable"
+	"github.com/turnout-mqtt/turnout/proxy/route"
 )
 
-func backupJSON(h backup.Header) client.Backup {
+// DescribeBackup converts the header of a backup for the admin API.
+func DescribeBackup(h backup.Header) client.Backup {
 	return client.Backup{
 		ClusterID: h.ClusterID, Gateway: string(h.Gateway), Name: h.Name, Release: h.Release, Index: h.Index, Term: h.Term, Time: h.Time(),
 		LeaderContactSeconds: float64(h.ContactMillis) / 1000,
 	}
 }
 
-// BackupInfo is what a backup in a file holds.
+// BackupInfo describes the content of a backup file.
 type BackupInfo struct {
 	Backup   client.Backup  `json:"backup"`
 	Index    uint64         `json:"index"`    // of the tables
@@ -38,7 +41,7 @@ type ClusterCount struct {
 	Devices int    `json:"devices"`
 }
 
-// InspectBackup reads the whole of a backup, verifies it and says what is in it. It takes as much memory as the tables in it.
+// InspectBackup verifies a backup file and describes its content. It needs as much memory as the tables in it.
 func InspectBackup(path string) (BackupInfo, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -47,16 +50,22 @@ func InspectBackup(path string) (BackupInfo, error) {
 	defer f.Close()
 	b, err := backup.Inspector{CheckIdentity: checkIdentity}.Inspect(f)
 	if err != nil {
-		return BackupInfo{}, fmt.Errorf("%s: %w", path, plainError(err))
+		return BackupInfo{}, fmt.Errorf("%s: %w", path, simplifyError(err))
 	}
 	info := BackupInfo{
-		Backup: backupJSON(b.Header), Index: b.Tables.Checksum.Index, Checksum: b.Tables.Checksum.String(), Features: uint32(b.Tables.Features),
+		Backup: DescribeBackup(b.Header), Index: b.Tables.Checksum.Index, Checksum: b.Tables.Checksum.String(), Features: uint32(b.Tables.Features),
 		Devices: b.Tables.Devices, Clusters: []ClusterCount{}, Bytes: b.Bytes, SHA256: b.SHA256,
 	}
 	for _, c := range b.Tables.ByCluster {
 		info.Clusters = append(info.Clusters, ClusterCount{Name: string(c.Cluster), Nodes: c.Nodes, Devices: c.Devices})
 	}
 	return info, nil
+}
+
+// checkIdentity rejects an identity template that a restore would reject.
+func checkIdentity(template string) error {
+	_, err := route.ParseIdentity(template)
+	return err
 }
 
 // verifyBackup makes the checks of a restore with little memory. Of tables from a later release it can compare only the
@@ -72,23 +81,22 @@ func verifyBackup(f io.ReadSeeker) (backup.Header, error) {
 	return backup.Verify(f)
 }
 
-// plainError leaves of an error of the tables what people read.
-func plainError(err error) error {
-	var e *fsm.Error
-	if errors.As(err, &e) {
+// simplifyError reduces an error of the tables to its message.
+func simplifyError(err error) error {
+	if e, ok := errors.AsType[*fsm.Error](err); ok {
 		return errors.New(e.Message)
 	}
 	return err
 }
 
-// Names of backups that are not whole yet.
+// A backup has such a name while it is being written.
 const (
 	partialPrefix = ".turnout-"
 	partialSuffix = ".partial"
 )
 
-// WriteBackup makes a file of what write writes: under another name first, which is synced and read again, and under that which nameOf gives for
-// the verified header only then. There is never a part of a backup under that name.
+// WriteBackup stores the output of write in dir. It syncs and verifies a temporary file, and only then gives it the
+// name that nameOf returns. So a file with that name is always complete.
 func WriteBackup(dir string, write func(io.Writer) error, nameOf func(client.Backup) string) (path string, b client.Backup, err error) {
 	f, err := os.CreateTemp(dir, partialPrefix+"*"+partialSuffix)
 	if err != nil {
@@ -96,7 +104,7 @@ func WriteBackup(dir string, write func(io.Writer) error, nameOf func(client.Bac
 	}
 	defer func() {
 		f.Close()
-		os.Remove(f.Name()) // gone already when all went well
+		os.Remove(f.Name()) // after a success, the file has another name
 	}()
 	if err := write(f); err != nil {
 		return "", b, err
@@ -109,25 +117,14 @@ func WriteBackup(dir string, write func(io.Writer) error, nameOf func(client.Bac
 	}
 	h, err := verifyBackup(f)
 	if err != nil {
-		return "", b, fmt.Errorf("verify backup: %w", plainError(err))
+		return "", b, fmt.Errorf("verify backup: %w", simplifyError(err))
 	}
-	b = backupJSON(h)
+	b = DescribeBackup(h)
 	path = filepath.Join(dir, nameOf(b))
 	if err := os.Rename(f.Name(), path); err != nil {
 		return "", b, fmt.Errorf("rename backup: %w", err)
 	}
-	return path, b, syncDirectory(dir)
-}
-
-func syncDirectory(dir string) error {
-	d, err := os.Open(dir)
-	if err == nil {
-		err = errors.Join(d.Sync(), d.Close())
-	}
-	if err != nil {
-		return fmt.Errorf("sync directory: %w", err)
-	}
-	return nil
+	return path, b, durable.SyncDir(dir)
 }
 
 // BackupFile is one scheduled backup in a directory.
@@ -135,23 +132,23 @@ type BackupFile struct {
 	Name   string        `json:"name"`
 	Bytes  int64         `json:"bytes"`
 	Backup client.Backup `json:"backup,omitzero"`
-	Damage string        `json:"damage,omitempty"` // why it is not whole
+	Damage string        `json:"damage,omitempty"` // why the verification failed
 }
 
 // ListBackups reads every scheduled backup in a directory and verifies it, oldest first by name.
 func ListBackups(dir string) ([]BackupFile, error) {
-	names, err := backupNames(dir)
+	names, err := ListBackupNames(dir)
 	if err != nil {
 		return nil, err
 	}
 	out := make([]BackupFile, len(names))
 	for i, name := range names {
-		out[i] = backupFile(dir, name)
+		out[i] = verifyBackupFile(dir, name)
 	}
 	return out, nil
 }
 
-func backupFile(dir, name string) BackupFile {
+func verifyBackupFile(dir, name string) BackupFile {
 	b := BackupFile{Name: name}
 	f, err := os.Open(filepath.Join(dir, name))
 	if err != nil {
@@ -163,9 +160,9 @@ func backupFile(dir, name string) BackupFile {
 		b.Bytes = info.Size()
 	}
 	h, err := verifyBackup(f)
-	b.Backup = backupJSON(h)
+	b.Backup = DescribeBackup(h)
 	if err != nil {
-		b.Damage = plainError(err).Error()
+		b.Damage = simplifyError(err).Error()
 	}
 	return b
 }

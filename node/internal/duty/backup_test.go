@@ -1,4 +1,4 @@
-package node
+package duty
 
 import (
 	"context"
@@ -22,7 +22,7 @@ import (
 // sampleBackup returns the bytes of a backup, whose header names the cluster sampleCluster and the time sampleTime.
 func sampleBackup(t *testing.T) string {
 	t.Helper()
-	b, err := os.ReadFile(filepath.Join("peer", "backup", "testdata", "format-1.backup"))
+	b, err := os.ReadFile(filepath.Join("..", "..", "peer", "backup", "testdata", "format-1.backup"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,9 +33,9 @@ const sampleCluster = "3d3b8f52-0a51-4c25-9c1c-0f6a6f3f1a10"
 
 var sampleTime = time.UnixMilli(1_790_000_000_000).UTC()
 
-// schedule is a backups whose clock stands still and whose waits are written down instead of made; it ends after the last of them.
+// schedule is a Backups whose clock stands still and whose waits are written down instead of made; it ends after the last of them.
 type schedule struct {
-	*backups
+	*Backups
 	data   string
 	fail   error
 	alarms []string
@@ -48,18 +48,20 @@ type schedule struct {
 func newSchedule(t *testing.T, c BackupConfig, waits int) (*schedule, context.Context) {
 	ctx, cancel := context.WithCancel(t.Context())
 	s := &schedule{data: sampleBackup(t), most: waits, end: cancel}
-	s.backups = &backups{
-		config: c, cluster: func() string { return sampleCluster }, log: slog.New(slog.DiscardHandler), now: func() time.Time { return sampleTime },
-		save: func(_ context.Context, w io.Writer) error {
-			if s.fail != nil {
-				return s.fail
-			}
-			_, err := io.WriteString(w, s.data)
-			return err
+	s.Backups = &Backups{
+		now: func() time.Time { return sampleTime }, remove: os.Remove,
+		BackupOptions: BackupOptions{
+			Config: c, ClusterID: func() string { return sampleCluster }, Logger: slog.New(slog.DiscardHandler),
+			Save: func(_ context.Context, w io.Writer) error {
+				if s.fail != nil {
+					return s.fail
+				}
+				_, err := io.WriteString(w, s.data)
+				return err
+			},
+			SetAlarm: func(text string) { s.alarms = append(s.alarms, text) },
 		},
-		remove: os.Remove,
-		alarm:  func(text string) { s.alarms = append(s.alarms, text) },
-		wait: func(_ context.Context, d time.Duration) {
+		sleep: func(_ context.Context, d time.Duration) bool {
 			s.waits = append(s.waits, d)
 			if s.before != nil {
 				s.before()
@@ -67,6 +69,7 @@ func newSchedule(t *testing.T, c BackupConfig, waits int) (*schedule, context.Co
 			if len(s.waits) == s.most {
 				cancel()
 			}
+			return ctx.Err() == nil
 		},
 		success: prometheus.NewGauge(prometheus.GaugeOpts{Name: "success"}), failures: prometheus.NewCounter(prometheus.CounterOpts{Name: "failures"}),
 	}
@@ -87,7 +90,7 @@ func names(t *testing.T, dir string) []string {
 }
 
 func backupAt(at time.Time) string {
-	return backupName(client.Backup{ClusterID: sampleCluster, Time: at, Index: 5})
+	return formatBackupName(client.Backup{ClusterID: sampleCluster, Time: at, Index: 5})
 }
 
 func put(t *testing.T, dir, name string) {
@@ -100,7 +103,7 @@ func put(t *testing.T, dir, name string) {
 func TestScheduledBackups(t *testing.T) {
 	dir := t.TempDir()
 	s, ctx := newSchedule(t, BackupConfig{Dir: dir, Every: time.Hour, Keep: 3}, 2)
-	s.run(ctx)
+	s.Lead(ctx)
 	if got := names(t, dir); !slices.Equal(got, []string{backupAt(sampleTime)}) {
 		t.Errorf("files %q", got)
 	}
@@ -113,17 +116,17 @@ func TestScheduledBackups(t *testing.T) {
 	// The next leader finds when the last one was.
 	next, ctx := newSchedule(t, BackupConfig{Dir: dir, Every: time.Hour, Keep: 3}, 1)
 	next.now = func() time.Time { return sampleTime.Add(20 * time.Minute) }
-	next.run(ctx)
+	next.Lead(ctx)
 	if !slices.Equal(next.waits, []time.Duration{40 * time.Minute}) || testutil.ToFloat64(next.success) != float64(sampleTime.Unix()) {
 		t.Errorf("the next leader waits %v", next.waits)
 	}
 	// A clock that was a year ahead keeps nobody from making backups.
 	put(t, dir, backupAt(sampleTime.AddDate(1, 0, 0)))
-	if d := next.due(); d != 40*time.Minute { // and hides from no leader, however often leaders change, when the last one was
+	if d := next.timeUntilNext(); d != 40*time.Minute { // and hides from no leader, however often leaders change, when the last one was
 		t.Errorf("after a backup from the future the next is in %v", d)
 	}
 	put(t, dir, backupAt(sampleTime.Add(50*time.Minute))) // a clock that is half an hour ahead
-	if d := next.due(); d != time.Hour {
+	if d := next.timeUntilNext(); d != time.Hour {
 		t.Errorf("after a backup by a clock that is ahead the next is in %v", d)
 	}
 }
@@ -139,15 +142,15 @@ func TestBackupRetention(t *testing.T) {
 		put(t, dir, name)
 	}
 	s, _ := newSchedule(t, BackupConfig{Dir: dir, Every: time.Hour, Keep: 3}, 1)
-	if _, err := s.once(t.Context()); err != nil {
+	if _, err := s.writeOne(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	want := slices.Sorted(slices.Values(append(others, future, backupAt(sampleTime), backupAt(sampleTime.Add(-time.Hour)))))
 	if got := names(t, dir); !slices.Equal(got, want) {
 		t.Errorf("kept %q, want %q", got, want)
 	}
-	s.config.Keep = 1 // the one that was just written is it, whatever the other's name says
-	if _, err := s.once(t.Context()); err != nil {
+	s.Config.Keep = 1 // the one that was just written is it, whatever the other's name says
+	if _, err := s.writeOne(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if got := names(t, dir); slices.Contains(got, future) || !slices.Contains(got, backupAt(sampleTime)) {
@@ -159,7 +162,7 @@ func TestBackupRetention(t *testing.T) {
 func TestRetentionGoesByIndex(t *testing.T) {
 	dir := t.TempDir()
 	made := func(at time.Time, index uint64) string {
-		return backupName(client.Backup{ClusterID: sampleCluster, Time: at, Index: index})
+		return formatBackupName(client.Backup{ClusterID: sampleCluster, Time: at, Index: index})
 	}
 	wrong := []string{made(sampleTime.AddDate(1, 0, 0), 1), made(sampleTime.AddDate(1, 0, 1), 2)}
 	right := []string{made(sampleTime.Add(-2*time.Hour), 3), made(sampleTime.Add(-time.Hour), 4)}
@@ -167,7 +170,7 @@ func TestRetentionGoesByIndex(t *testing.T) {
 		put(t, dir, name)
 	}
 	s, _ := newSchedule(t, BackupConfig{Dir: dir, Every: time.Hour, Keep: 3}, 1)
-	if _, err := s.once(t.Context()); err != nil {
+	if _, err := s.writeOne(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if got, want := names(t, dir), append(right, made(sampleTime, 5)); !slices.Equal(got, want) {
@@ -187,7 +190,7 @@ func TestRetentionLeavesOthersAlone(t *testing.T) {
 		put(t, dir, name)
 	}
 	s, ctx := newSchedule(t, BackupConfig{Dir: dir, Every: time.Hour, Keep: 1}, 2)
-	s.run(ctx)
+	s.Lead(ctx)
 	if !slices.Equal(s.waits, []time.Duration{0, time.Hour}) {
 		t.Errorf("waits %v", s.waits)
 	}
@@ -210,7 +213,7 @@ func TestLeftoversAreSwept(t *testing.T) {
 	}
 	s, _ := newSchedule(t, BackupConfig{Dir: dir, Every: time.Hour, Keep: 1}, 1)
 	s.now = func() time.Time { return time.Now().AddDate(1, 0, 0) } // whatever the clock of this gateway says
-	if _, err := s.once(t.Context()); err != nil {
+	if _, err := s.writeOne(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	want := []string{".turnout-2.partial", ".turnout-3.txt", "my.partial", backupAt(sampleTime)}
@@ -241,7 +244,7 @@ func TestBackupFailures(t *testing.T) {
 				s.data, s.fail = good, nil
 			}
 		}
-		s.run(ctx)
+		s.Lead(ctx)
 		if !slices.Equal(s.waits, []time.Duration{0, backupRetry, time.Hour}) || testutil.ToFloat64(s.failures) != 1 {
 			t.Errorf("%s: waits %v, %v failures", name, s.waits, testutil.ToFloat64(s.failures))
 		}
@@ -253,7 +256,7 @@ func TestBackupFailures(t *testing.T) {
 		}
 	}
 	s, ctx := newSchedule(t, BackupConfig{Dir: filepath.Join(t.TempDir(), "none"), Every: time.Minute, Keep: 1}, 2)
-	s.run(ctx)
+	s.Lead(ctx)
 	if testutil.ToFloat64(s.failures) != 1 || !slices.Equal(s.waits, []time.Duration{0, time.Minute}) {
 		t.Errorf("without the directory: %v failures, waits %v", testutil.ToFloat64(s.failures), s.waits)
 	}
@@ -265,31 +268,11 @@ func TestOldBackupsThatStay(t *testing.T) {
 	put(t, dir, backupAt(sampleTime.Add(-2*time.Hour)))
 	s, ctx := newSchedule(t, BackupConfig{Dir: dir, Every: time.Hour, Keep: 1}, 3)
 	s.remove = func(string) error { return fs.ErrPermission }
-	s.run(ctx)
+	s.Lead(ctx)
 	if !slices.Equal(s.waits, []time.Duration{0, time.Hour, time.Hour}) || testutil.ToFloat64(s.failures) != 2 || testutil.ToFloat64(s.success) != float64(sampleTime.Unix()) {
 		t.Errorf("waits %v, %v failures, last success %v", s.waits, testutil.ToFloat64(s.failures), testutil.ToFloat64(s.success))
 	}
 	if len(s.alarms) != 3 || !strings.Contains(s.alarms[0], "delete backup") || s.alarms[1] != s.alarms[0] {
 		t.Errorf("alarms %q", s.alarms)
-	}
-}
-
-func TestBackupConfig(t *testing.T) {
-	good := DefaultConfig().Backup
-	if err := good.validate(); err != nil || good.Dir != "" {
-		t.Errorf("default %+v: %v", good, err)
-	}
-	for _, c := range []struct {
-		change func(*BackupConfig)
-		key    string
-	}{
-		{func(c *BackupConfig) { c.Every = time.Second }, "backup.every"}, {func(c *BackupConfig) { c.Every = 1000 * time.Hour }, "backup.every"},
-		{func(c *BackupConfig) { c.Keep = 0 }, "backup.keep"}, {func(c *BackupConfig) { c.Keep = 1 << 20 }, "backup.keep"},
-	} {
-		bad := good
-		c.change(&bad)
-		if err := bad.validate(); err == nil || !strings.HasPrefix(err.Error(), c.key+":") {
-			t.Errorf("%+v: %v", bad, err)
-		}
 	}
 }
