@@ -2,206 +2,28 @@ package node
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"io/fs"
-	"net"
-	"os"
-	"path/filepath"
-	"slices"
-	"strconv"
-	"strings"
 
-	"github.com/turnout-mqtt/turnout/node/invite"
-	"github.com/turnout-mqtt/turnout/node/peer"
-	"github.com/turnout-mqtt/turnout/node/peer/credentials"
-	"github.com/turnout-mqtt/turnout/node/peer/datadir"
-	"github.com/turnout-mqtt/turnout/node/peer/durable"
+	"github.com/turnout-mqtt/turnout/node/internal/autotls"
 )
 
 // InviteVariable holds an invite. It is no configuration key, because the configuration has no secrets.
-const InviteVariable = "TURNOUT_INVITE"
+const InviteVariable = autotls.InviteVariable
 
-const (
-	maxInviteBytes = 16 << 10
-	// fileName, in the data directory, has the name in the certificate. It outlives a replaced authority, because the
-	// other gateways accept this one under no other name.
-	fileName = "gateway-name"
-)
-
-// findInvite returns the value of InviteVariable. An empty one counts as set: the command that should have filled it
-// has failed, and the gateway must not found a cluster of its own instead.
-func findInvite(environ []string) (text string, set bool) {
-	for _, kv := range environ {
-		if text, ok := strings.CutPrefix(kv, InviteVariable+"="); ok {
-			return text, true
-		}
-	}
-	return "", false
-}
-
-// impliesAutoTLS reports whether there is an invite, or a certificate from an earlier start that nothing replaces.
-func (c *Config) impliesAutoTLS(environ []string) bool {
-	_, invited := findInvite(environ)
-	_, err := os.Stat(invite.DirIn(c.DataDir).Files().CertFile)
-	return invited || c.Peer.InviteFile != "" || err == nil && !c.Peer.TLS.Enabled()
+func (c *Config) newTLSSetup() autotls.Setup {
+	return autotls.Setup{DataDir: c.DataDir, Name: &c.Name, Peer: &c.Peer}
 }
 
 // PrepareTLS turns peer.auto_tls into ordinary files and addresses, and must precede [New]. At the first start it
 // redeems the invite, or creates the authority if there is no invite. environ is the one given to [Load].
 func (c *Config) PrepareTLS(ctx context.Context, environ []string) error {
-	if !c.Peer.AutoTLS {
-		return nil
-	}
-	dir := invite.DirIn(c.DataDir)
-	token, tokenErr := c.readInvite(environ) // with a certificate, the invite may be gone
-	certificate, err := dir.Certificate()
-	if errors.Is(err, fs.ErrNotExist) {
-		if tokenErr != nil {
-			return tokenErr
-		}
-		if err := c.obtainCertificate(ctx, dir, token); err != nil {
-			return err
-		}
-		certificate, err = dir.Certificate()
-	}
-	switch {
-	case err != nil:
-		return fmt.Errorf("read certificate: %w", err)
-	case token != nil && dir.HasOtherAuthority(*token):
-		return fmt.Errorf("the invite is from another authority than the certificate in %s: start without the invite, "+
-			"use another data directory, or move %[1]s aside if the cluster's authority was replaced", dir)
-	case c.namedAfterHost():
-		c.Name = certificate.Subject.CommonName
-	case !strings.EqualFold(c.Name, certificate.Subject.CommonName):
-		return fmt.Errorf("name: must be %s, as in the certificate in %s", certificate.Subject.CommonName, dir)
-	}
-	if c.readStoredName() != certificate.Subject.CommonName {
-		err := durable.WriteFile(filepath.Join(c.DataDir, fileName), []byte(certificate.Subject.CommonName+"\n"))
-		if err != nil {
-			return err
-		}
-	}
-	seed, err := dir.Seed()
-	if err != nil {
-		return err
-	}
-	c.Peer.AutoTLS, c.Peer.TLS, c.Peer.GossipKeysFile = false, dir.Files(), dir.GossipKeysFile()
-	return derivePeerAddresses(&c.Peer, seed)
+	return c.newTLSSetup().Prepare(ctx, environ)
 }
 
-// RefuseOtherInvite stops a start with an invite that the data directory did not come from. The directory is then
-// probably a copy, and the gateway would run under the id of its original. It must precede [Config.PrepareTLS].
+// RefuseOtherInvite stops a start with an invite that the data directory did not come from. It must precede
+// [Config.PrepareTLS].
 func (c *Config) RefuseOtherInvite(ctx context.Context, environ []string) error {
-	dir := invite.DirIn(c.DataDir)
-	token, _ := c.readInvite(environ) // PrepareTLS reports an invite that is needed and unreadable
-	certificate, err := dir.Certificate()
-	if token == nil || err != nil || dir.HasOtherAuthority(*token) || !dir.HasOtherOrigin(ctx, *token) {
-		return nil
-	}
-	return fmt.Errorf("%s holds the data of gateway %s, which did not join with this invite: if this host is a clone, "+
-		"move the directory aside and start again to join as a new gateway; if it is %[2]s, start without the invite",
-		c.DataDir, certificate.Subject.CommonName)
+	return c.newTLSSetup().RefuseOtherInvite(ctx, environ)
 }
 
 // LacksCertificate reports whether [Config.PrepareTLS] would redeem an invite or create an authority.
-func (c *Config) LacksCertificate() bool {
-	_, err := invite.DirIn(c.DataDir).Certificate()
-	return c.Peer.AutoTLS && errors.Is(err, fs.ErrNotExist)
-}
-
-// readStoredName returns the content of fileName, empty if there is none.
-func (c *Config) readStoredName() string {
-	text, _ := os.ReadFile(filepath.Join(c.DataDir, fileName))
-	return strings.TrimSpace(string(text))
-}
-
-// namedAfterHost reports whether the name is the default, which may be adapted to fit into a certificate.
-func (c *Config) namedAfterHost() bool {
-	host, _ := os.Hostname()
-	return c.Name == host
-}
-
-// readInvite returns nil if no invite is configured.
-func (c *Config) readInvite(environ []string) (*invite.Token, error) {
-	text, set := findInvite(environ)
-	source := InviteVariable
-	if c.Peer.InviteFile != "" {
-		if _, err := invite.ParseToken([]byte(c.Peer.InviteFile)); err == nil {
-			return nil, errors.New("--invite-file: must name a file; pass the invite itself in " + InviteVariable)
-		}
-		content, err := durable.ReadFile(c.Peer.InviteFile, maxInviteBytes)
-		if err != nil {
-			return nil, fmt.Errorf("read invite: %w", err)
-		}
-		text, source = string(content), c.Peer.InviteFile
-	} else if !set {
-		return nil, nil
-	}
-	token, err := invite.ParseToken([]byte(text))
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", source, err)
-	}
-	return &token, nil
-}
-
-func (c *Config) obtainCertificate(ctx context.Context, dir invite.Dir, token *invite.Token) (err error) {
-	who := invite.Applicant{Name: credentials.HostLabel(c.Name), AnyName: c.namedAfterHost()}
-	if _, ok := credentials.Label(c.Name); !ok && !who.AnyName {
-		return fmt.Errorf("name: is part of the gateway's certificate and must be a DNS label, such as %s", who.Name)
-	}
-	if err := datadir.Make(c.DataDir); err != nil {
-		return err
-	}
-	if who.ID, err = datadir.LoadGatewayID(c.DataDir); err != nil {
-		return err
-	}
-	if who.Cluster, err = datadir.ReadID(filepath.Join(c.DataDir, datadir.FileClusterID)); err != nil {
-		return err
-	}
-	if stored := c.readStoredName(); stored != "" && who.Cluster != "" {
-		who.Name = stored
-	}
-	switch {
-	case token != nil:
-		return dir.Redeem(ctx, *token, who)
-	case who.Cluster == "" && (len(c.Peer.Join) > 0 || c.Peer.Expect > 1):
-		return errors.New("peer.auto_tls: the first gateway starts alone, without join and expect; " +
-			"each further one needs an invite from turnout gateway invite")
-	}
-	return dir.CreateAuthority(who.ID, who.Name)
-}
-
-// derivePeerAddresses replaces the defaults, which no other host can reach. An invited gateway listens on the address
-// from which it reaches the seed, and gossip takes the port after the peer port.
-func derivePeerAddresses(c *peer.Config, seed string) error {
-	defaults := peer.DefaultConfig()
-	if seed != "" && !slices.Contains(c.Join, seed) {
-		c.Join = append(slices.Clone(c.Join), seed)
-	}
-	if seed != "" && c.Address == defaults.Address {
-		route, err := net.Dial("udp", seed) // sends nothing
-		if err != nil {
-			return fmt.Errorf("find own address: %w; set it with --peer", err)
-		}
-		defer route.Close()
-		host, _, _ := net.SplitHostPort(route.LocalAddr().String())
-		c.Address = net.JoinHostPort(host, strconv.Itoa(peer.DefaultPort))
-	}
-	if c.GossipAddress == defaults.GossipAddress {
-		c.GossipAddress = nextPort(c.Address)
-		if c.Advertise != "" && c.GossipAdvertise == "" {
-			c.GossipAdvertise = nextPort(c.Advertise)
-		}
-	}
-	return nil
-}
-
-// nextPort adds one to the port of a valid address. Port 0, any free one, stays.
-func nextPort(address string) string {
-	host, text, _ := net.SplitHostPort(address)
-	if port, _ := strconv.Atoi(text); port != 0 {
-		return net.JoinHostPort(host, strconv.Itoa(port+1))
-	}
-	return address
-}
+func (c *Config) LacksCertificate() bool { return c.newTLSSetup().LacksCertificate() }

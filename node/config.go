@@ -133,7 +133,7 @@ func Load(path string, environ []string) (Config, error) {
 		}
 		c.Name = host
 	}
-	c.Peer.AutoTLS = c.Peer.AutoTLS || c.impliesAutoTLS(environ)
+	c.Peer.AutoTLS = c.Peer.AutoTLS || c.newTLSSetup().IsImplied(environ)
 	return c, c.locate(c.Validate())
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/directory"
 	"github.com/turnout-mqtt/turnout/node/filewatch"
 	"github.com/turnout-mqtt/turnout/node/fleet"
+	"github.com/turnout-mqtt/turnout/node/internal/autotls"
 	"github.com/turnout-mqtt/turnout/node/internal/duty"
 	"github.com/turnout-mqtt/turnout/node/ledger"
 	"github.com/turnout-mqtt/turnout/node/locate"
@@ -72,7 +73,7 @@ type Node struct {
 	registry  *registry.Registry
 	devices   entrance
 	identity  *identityAlarm
-	invites   *invites
+	invites   *autotls.Service
 	brokers   brokerList
 	backups   *duty.Backups
 	expiry    *duty.Expiry
@@ -139,22 +140,21 @@ func New(c Config, o Options) (*Node, error) {
 	if err := n.brokers.load(c.DataDir, o.Brokers); err != nil {
 		return nil, err
 	}
-	n.invites = newInvites(&c, n.tables, part("invites"))
-	maps.Copy(calls, n.invites.calls())
 	calls[callStaying] = n.answerStaying
 	n.quorumLimit = o.QuorumWait
 	n.peer, err = peer.NewResumable(peer.Options{
 		Config: c.Peer, DataDir: c.DataDir, Name: c.Name, Zone: c.Zone, Release: o.Release, APIAddress: c.advertisedAPI(),
 		Tables: n.tables, Seed: fsm.Settings{Identity: c.Bootstrap.Identity, Unknown: *c.Bootstrap.policy()},
 		Streams: map[string]peer.StreamHandler{directory.StreamName: n.directory.ServeStream},
-		Calls:   calls, Listen: o.Listen, Logger: part("peer"), Registerer: o.Registerer, Guests: n.invites.guests(),
+		Calls:   calls, Listen: o.Listen, Logger: part("peer"), Registerer: o.Registerer,
 		FindEarlierCluster: c.findEarlierCluster,
 	})
 	if err != nil {
 		return nil, err
 	}
 	n.peer.SetAlarm(peer.AlarmMissingValue, several(c.MissingValues())) // also logs it
-	n.invites.peer = n.peer
+	n.invites = autotls.NewService(c.newTLSSetup(), n.tables, n.peer, part("invites"))
+	maps.Copy(calls, n.invites.Calls()) // the peer shares this map
 	n.fleet.TellAlarms(func() []peer.Alarm { return n.peer.Status().Alarms })
 	n.fleet.TellCertificates(n.certificates)
 	if n.expiry, err = duty.NewExpiry(n.tables, n.peer, part("expiry"), o.Registerer); err != nil {
@@ -278,8 +278,8 @@ func (n *Node) Open(ctx context.Context) error {
 // Migrations of stored data belong here too.
 func (n *Node) startFileWriters(duties context.Context) {
 	n.wg.Go(func() { n.applyBrokers(duties) })
-	n.wg.Go(func() { n.invites.keepRenewed(duties) })
-	n.wg.Go(func() { n.invites.keepHistory(duties) })
+	n.wg.Go(func() { n.invites.KeepRenewed(duties) })
+	n.wg.Go(func() { n.invites.KeepHistory(duties) })
 }
 
 // openListeners begins to serve devices and applications, and starts the background tasks. It returns their context.

@@ -34,6 +34,9 @@ func NewResumable(o Options) (*Resumable, error) {
 	return r, nil
 }
 
+// ServeGuests sets [Options.Guests], for a service that itself needs the peer. It must not be called after Open.
+func (r *Resumable) ServeGuests(g *Guests) { r.current.Load().opts.Guests = g }
+
 func (r *Resumable) setCurrent(p *Peer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -1,4 +1,4 @@
-package node
+package autotls
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer"
 )
 
@@ -18,8 +19,9 @@ const (
 	callInvites = "invites" // the request is an inviteRequest
 	callMember  = "member"  // does nothing, but is refused like every call of a removed gateway
 
-	memberWait  = time.Second
-	historyWait = 3 * time.Second
+	memberWait   = time.Second
+	historyWait  = 3 * time.Second
+	historyRetry = 2 * time.Second
 )
 
 // inviteRequest asks the gateway with the authority to create, list or revoke.
@@ -36,7 +38,8 @@ type inviteReply struct {
 	Index   uint64                `json:"index"` // of the authority's tables, after it wrote the history
 }
 
-func (v *invites) calls() map[string]peer.Call {
+// Calls returns the handlers for the calls of other gateways.
+func (s *Service) Calls() map[string]peer.Call {
 	return map[string]peer.Call{
 		callMember: func(context.Context, []byte) ([]byte, error) { return nil, nil },
 		callInvites: func(ctx context.Context, body []byte) ([]byte, error) {
@@ -44,7 +47,7 @@ func (v *invites) calls() map[string]peer.Call {
 			if err := json.Unmarshal(body, &req); err != nil {
 				return nil, fmt.Errorf("parse request: %w", err)
 			}
-			reply, err := v.answerRequest(ctx, req)
+			reply, err := s.answerRequest(ctx, req)
 			if err != nil {
 				return nil, err
 			}
@@ -56,7 +59,7 @@ func (v *invites) calls() map[string]peer.Call {
 				return nil, fmt.Errorf("parse request: %w", err)
 			}
 			by := fsm.Author{Millis: time.Now().UnixMilli()}
-			reply, err := v.answerRequest(ctx, inviteRequest{Action: "create", TTL: ttl, By: by})
+			reply, err := s.answerRequest(ctx, inviteRequest{Action: "create", TTL: ttl, By: by})
 			if err != nil {
 				return nil, err
 			}
@@ -66,20 +69,20 @@ func (v *invites) calls() map[string]peer.Call {
 }
 
 // CreateInvite implements api.Inviter.
-func (v *invites) CreateInvite(ctx context.Context, ttl time.Duration) (client.Invite, error) {
-	reply, err := v.askAuthority(ctx, inviteRequest{Action: "create", TTL: ttl, By: api.AuthorOf(ctx)})
+func (s *Service) CreateInvite(ctx context.Context, ttl time.Duration) (client.Invite, error) {
+	reply, err := s.askAuthority(ctx, inviteRequest{Action: "create", TTL: ttl, By: api.AuthorOf(ctx)})
 	return reply.Created, err
 }
 
 // ListInvites implements api.InviteManager.
-func (v *invites) ListInvites(ctx context.Context) ([]client.InviteStatus, error) {
-	reply, err := v.askAuthority(ctx, inviteRequest{Action: "list"})
+func (s *Service) ListInvites(ctx context.Context) ([]client.InviteStatus, error) {
+	reply, err := s.askAuthority(ctx, inviteRequest{Action: "list"})
 	return reply.Items, err
 }
 
 // RevokeInvite implements api.InviteManager.
-func (v *invites) RevokeInvite(ctx context.Context, id string) (client.InviteStatus, error) {
-	reply, err := v.askAuthority(ctx, inviteRequest{Action: "revoke", ID: id, By: api.AuthorOf(ctx)})
+func (s *Service) RevokeInvite(ctx context.Context, id string) (client.InviteStatus, error) {
+	reply, err := s.askAuthority(ctx, inviteRequest{Action: "revoke", ID: id, By: api.AuthorOf(ctx)})
 	if err != nil {
 		return client.InviteStatus{}, err
 	}
@@ -91,21 +94,21 @@ func (v *invites) RevokeInvite(ctx context.Context, id string) (client.InviteSta
 
 // askAuthority asks the running gateways in turn. One authority creates an invite. Lists and revocations go to all,
 // because an operator may have copied the key to a second gateway.
-func (v *invites) askAuthority(ctx context.Context, req inviteRequest) (out inviteReply, err error) {
-	if v.dir == "" {
+func (s *Service) askAuthority(ctx context.Context, req inviteRequest) (out inviteReply, err error) {
+	if s.dir == "" {
 		return out, fsm.NewError(fsm.CodeConflict, "", "this gateway does not issue certificates: restart it with "+
 			"--auto-tls --peer HOST:7400, or, if it has your own certificate, add gateways with --join")
 	}
-	if v.peer.Status().State == peer.StateRemoved { // members of earlier releases would answer
+	if s.peer.Status().State == peer.StateRemoved { // members of earlier releases would answer
 		return out, errRemoved
 	}
 	var failure error = fsm.NewError(fsm.CodeConflict, "", "no gateway with the authority's key answers: "+
 		"start it, or replace the authority as docs/getting-started/invites.md describes")
-	for _, m := range v.describeCluster().Members {
-		if !m.Alive || v.isRemoved(m.ID) {
+	for _, m := range s.describeCluster().Members {
+		if !m.Alive || s.isRemoved(m.ID) {
 			continue
 		}
-		reply, err := v.askGateway(ctx, m.ID, req)
+		reply, err := s.askGateway(ctx, m.ID, req)
 		switch code := fsm.CodeOf(err); {
 		case code == fsm.CodeConflict || code == fsm.CodeInvalid || code == fsm.CodeNoLeader:
 			return out, err
@@ -113,7 +116,7 @@ func (v *invites) askAuthority(ctx context.Context, req inviteRequest) (out invi
 			failure = err
 		case err == nil:
 			wait, cancel := context.WithTimeout(ctx, memberWait)
-			_ = v.tables.WaitIndex(wait, reply.Index) // so that the history of this gateway has the entry
+			_ = s.tables.WaitIndex(wait, reply.Index) // so that the history of this gateway has the entry
 			cancel()
 			if req.Action == "create" {
 				return reply, nil
@@ -124,16 +127,16 @@ func (v *invites) askAuthority(ctx context.Context, req inviteRequest) (out invi
 	return out, failure
 }
 
-func (v *invites) askGateway(ctx context.Context, id fsm.GatewayID, req inviteRequest) (reply inviteReply, err error) {
+func (s *Service) askGateway(ctx context.Context, id fsm.GatewayID, req inviteRequest) (reply inviteReply, err error) {
 	body, err := json.Marshal(req)
 	if err != nil {
 		return reply, fmt.Errorf("encode request: %w", err)
 	}
 	var into any = &reply
-	body, err = v.peer.Ask(ctx, id, callInvites, body)
+	body, err = s.peer.Ask(ctx, id, callInvites, body)
 	if errors.Is(err, fsm.ErrUnsupported) && req.Action == "create" {
 		into = &reply.Created
-		body, err = v.peer.Ask(ctx, id, callInvite, []byte(req.TTL.String()))
+		body, err = s.peer.Ask(ctx, id, callInvite, []byte(req.TTL.String()))
 	}
 	if err == nil {
 		err = json.Unmarshal(body, into)
@@ -141,77 +144,71 @@ func (v *invites) askGateway(ctx context.Context, id fsm.GatewayID, req inviteRe
 	return reply, err
 }
 
-func (v *invites) answerRequest(ctx context.Context, req inviteRequest) (reply inviteReply, err error) {
-	if v.authority == nil {
+func (s *Service) answerRequest(ctx context.Context, req inviteRequest) (reply inviteReply, err error) {
+	if s.authority == nil {
 		return reply, fsm.NewError(fsm.CodeNotFound, "", "this gateway does not have the authority's key")
 	}
-	if err := v.peer.CheckActive(); err != nil { // two processes that rewrite the file could revive a used invite
+	if err := s.peer.CheckActive(); err != nil { // two processes that rewrite the file could revive a used invite
 		return reply, err
 	}
-	reply, err = v.changeInvites(req)
-	var refused *fsm.Error
-	if errors.As(err, &refused) {
+	reply, err = s.changeInvites(req)
+	if refused, ok := errors.AsType[*fsm.Error](err); ok {
 		return reply, refused
 	} else if err != nil {
-		return reply, fsm.NewError(fsm.CodeConflict, "", "gateway %s cannot read or store invites: %v", v.name, err)
+		return reply, fsm.NewError(fsm.CodeConflict, "", "gateway %s cannot read or store invites: %v", s.name, err)
 	}
 	if req.Action != "list" {
-		v.writeHistory(ctx)
-		reply.Index = v.tables.Index()
+		s.writeHistory(ctx)
+		reply.Index = s.tables.Index()
 	}
 	return reply, nil
 }
 
-func (v *invites) changeInvites(req inviteRequest) (reply inviteReply, err error) {
+func (s *Service) changeInvites(req inviteRequest) (reply inviteReply, err error) {
 	switch req.Action {
 	case "create":
-		token, s, err := v.authority.CreateInviteBy(req.TTL, req.By)
+		token, status, err := s.authority.CreateInviteBy(req.TTL, req.By)
 		reply.Created = client.Invite{
-			ID: s.ID, Token: token, ExpiresAt: s.Expires, Gateway: v.name, PeerAddress: v.peer.Addr(),
+			ID: status.ID, Token: token, ExpiresAt: status.Expires, Gateway: s.name, PeerAddress: s.peer.Addr(),
 		}
 		return reply, err
 	case "list":
-		list, err := v.authority.ListInvites()
-		for _, s := range list {
-			reply.Items = append(reply.Items, client.InviteStatus(s))
+		list, err := s.authority.ListInvites()
+		for _, status := range list {
+			reply.Items = append(reply.Items, client.InviteStatus(status))
 		}
 		return reply, err
 	case "revoke":
-		s, err := v.authority.RevokeInvite(req.ID, req.By)
+		status, err := s.authority.RevokeInvite(req.ID, req.By)
 		if errors.Is(err, fsm.ErrNotFound) {
 			return reply, nil
 		}
-		reply.Items = []client.InviteStatus{client.InviteStatus(s)}
+		reply.Items = []client.InviteStatus{client.InviteStatus(status)}
 		return reply, err
 	}
 	return reply, fsm.NewError(fsm.CodeUnsupported, "", "the gateway's release does not know this request")
 }
 
 // writeHistory tries once. What it cannot write stays in the authority's file for the next attempt.
-func (v *invites) writeHistory(ctx context.Context) {
-	if v.tables.Topology().Features < fsm.Level7 {
+func (s *Service) writeHistory(ctx context.Context) {
+	if s.tables.Topology().Features < fsm.Level7 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, historyWait)
 	defer cancel()
-	err := v.authority.WriteHistory(func(c fsm.Command) error {
-		_, err := v.peer.Propose(ctx, c)
+	err := s.authority.WriteHistory(func(c fsm.Command) error {
+		_, err := s.peer.Propose(ctx, c)
 		return err
-	}, v.peer.CheckActive)
+	}, s.peer.CheckActive)
 	if err != nil {
-		v.log.Debug("invites are not in the history yet", "error", err)
+		s.log.Debug("invites are not in the history yet", "error", err)
 	}
 }
 
-// keepHistory writes the entries that had to wait, until ctx ends.
-func (v *invites) keepHistory(ctx context.Context) {
-	for v.authority != nil {
-		select {
-		case <-time.After(2 * time.Second):
-			v.writeHistory(ctx)
-		case <-ctx.Done():
-			return
-		}
+// KeepHistory writes the entries that had to wait, until ctx ends.
+func (s *Service) KeepHistory(ctx context.Context) {
+	for s.authority != nil && sleep.For(ctx, historyRetry) {
+		s.writeHistory(ctx)
 	}
 }
 
@@ -222,16 +219,16 @@ var errRemoved = &fsm.Error{
 
 // checkIssuer keeps a removed or detached gateway from using the authority's key. It asks the others, because it may
 // not know of its removal yet. Their silence is no refusal: invites must work without a quorum.
-func (v *invites) checkIssuer() error {
-	if v.peer.Detached() {
-		return fsm.NewError(fsm.CodeConflict, "", "gateway %s is detached from its cluster; see turnout status", v.name)
+func (s *Service) checkIssuer() error {
+	if s.peer.Detached() {
+		return fsm.NewError(fsm.CodeConflict, "", "gateway %s is detached from its cluster; see turnout status", s.name)
 	}
-	if v.peer.Status().State == peer.StateRemoved {
+	if s.peer.Status().State == peer.StateRemoved {
 		return errRemoved
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), memberWait)
 	defer cancel()
-	for _, r := range v.peer.AskAll(ctx, callMember, nil) {
+	for _, r := range s.peer.AskAll(ctx, callMember, nil) {
 		if errors.Is(r.Err, fsm.ErrRemoved) {
 			return errRemoved
 		}
