@@ -8,6 +8,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/node/internal/events"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 )
@@ -32,38 +33,11 @@ type connectionsRequest struct {
 }
 
 type connectionsReply struct {
-	Entries []connection `cbor:"1,keyasint,omitempty"`
-	More    bool         `cbor:"2,keyasint,omitempty"`
-	Groups  []group      `cbor:"3,keyasint,omitempty"`
-	Next    uint64       `cbor:"4,keyasint,omitempty"` // From of the next page of a scan, 0 on the last one
-	Chunks  [][]group    `cbor:"5,keyasint,omitempty"` // the groups of a scan, at most maxPage in each
-}
-
-// connection is a connlog.Entry as gateways send it to each other. What comes from devices is bytes because it need not be UTF-8.
-type connection struct {
-	Event    uint8          `cbor:"1,keyasint"`
-	Count    uint32         `cbor:"2,keyasint"`
-	First    int64          `cbor:"3,keyasint"` // Unix time in milliseconds
-	Last     int64          `cbor:"4,keyasint"`
-	Reason   string         `cbor:"5,keyasint,omitempty"`
-	Text     []byte         `cbor:"6,keyasint,omitempty"`
-	Key      []byte         `cbor:"7,keyasint,omitempty"`
-	ClientID []byte         `cbor:"8,keyasint,omitempty"`
-	Username []byte         `cbor:"9,keyasint,omitempty"`
-	Source   netip.AddrPort `cbor:"10,keyasint"`
-	Listener string         `cbor:"11,keyasint,omitempty"`
-	Protocol string         `cbor:"12,keyasint,omitempty"`
-	Cluster  string         `cbor:"13,keyasint,omitempty"`
-	Node     string         `cbor:"14,keyasint,omitempty"`
-	Tries    []try          `cbor:"15,keyasint,omitempty"`
-	Begun    int64          `cbor:"16,keyasint,omitempty"`
-	Detail   string         `cbor:"17,keyasint,omitempty"`
-}
-
-type try struct {
-	Node   string `cbor:"1,keyasint"`
-	Reason string `cbor:"2,keyasint"`
-	Text   []byte `cbor:"3,keyasint,omitempty"`
+	Entries []events.Connection `cbor:"1,keyasint,omitempty"`
+	More    bool                `cbor:"2,keyasint,omitempty"`
+	Groups  []group             `cbor:"3,keyasint,omitempty"`
+	Next    uint64              `cbor:"4,keyasint,omitempty"` // From of the next page of a scan, 0 on the last one
+	Chunks  [][]group           `cbor:"5,keyasint,omitempty"` // the groups of a scan, at most maxPage in each
 }
 
 type group struct {
@@ -117,50 +91,14 @@ func (f *Fleet) answerConnections(_ context.Context, r connectionsRequest) (out 
 	out.More = more
 	size := 0
 	for i := range found {
-		c := newConnection(&found[i])
-		if size += c.size(); size > maxPageBytes && i > 0 {
+		c := events.NewConnection(&found[i])
+		if size += c.Size(); size > maxPageBytes && i > 0 {
 			out.More = true
 			break
 		}
 		out.Entries = append(out.Entries, c)
 	}
 	return out, nil
-}
-
-func newConnection(e *connlog.Entry) connection {
-	c := connection{
-		Event: uint8(e.Event), Count: e.Count, First: e.First.UnixMilli(), Last: e.Last.UnixMilli(), Reason: e.Reason, Detail: e.Detail, Text: []byte(e.Text),
-		Key: []byte(e.Key), ClientID: []byte(e.ClientID), Username: []byte(e.Username), Source: e.Source, Listener: e.Listener, Protocol: e.Protocol,
-		Cluster: e.Cluster, Node: e.Node, Begun: e.Begun,
-	}
-	for _, t := range e.Tries {
-		c.Tries = append(c.Tries, try{Node: t.Node, Reason: t.Reason, Text: []byte(t.Text)})
-	}
-	return c
-}
-
-// size is about how many bytes the entry takes in an answer.
-func (c *connection) size() int {
-	n := 256 + len(c.Text) + len(c.Key) + len(c.ClientID) + len(c.Username)
-	for i := range c.Tries {
-		n += 64 + len(c.Tries[i].Text)
-	}
-	return n
-}
-
-func (c *connection) json() client.Connection {
-	out := client.Connection{
-		Event: connlog.Event(c.Event).String(), Reason: c.Reason, Detail: c.Detail, Cause: string(c.Text), Count: c.Count, First: time.UnixMilli(c.First).UTC(),
-		Last: time.UnixMilli(c.Last).UTC(), Key: string(c.Key), ClientID: string(c.ClientID), Username: string(c.Username), Listener: c.Listener,
-		Protocol: c.Protocol, Cluster: c.Cluster, Node: c.Node,
-	}
-	if c.Source.IsValid() {
-		out.Remote = c.Source.String()
-	}
-	for _, t := range c.Tries {
-		out.Attempts = append(out.Attempts, client.ConnectionAttempt{Node: t.Node, Reason: t.Reason, Cause: string(t.Text)})
-	}
-	return out
 }
 
 func newConnectionsRequest(q *api.ConnectionQuery) connectionsRequest {
@@ -184,7 +122,7 @@ func (f *Fleet) ListConnections(ctx context.Context, q api.ConnectionQuery) clie
 			name = g.Name
 		}
 		for i := range a.Reply.Entries {
-			j := a.Reply.Entries[i].json()
+			j := a.Reply.Entries[i].JSON()
 			j.Gateway, j.GatewayName = string(a.Gateway), name
 			out.Items = append(out.Items, j)
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/node/internal/events"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 )
@@ -15,8 +16,8 @@ func scanEntries(log *connlog.Log, f connlog.Filter, from uint64, limit int) (ou
 	const reserve = 64 // for the rest of the last position
 	size := 0
 	out.Next = log.Scan(f, from, func(e *connlog.Entry) bool {
-		c := newConnection(e)
-		out.Entries, size = append(out.Entries, c), size+c.size()
+		c := events.NewConnection(e)
+		out.Entries, size = append(out.Entries, c), size+c.Size()
 		return size > maxPageBytes || len(out.Entries) >= min(limit, maxPage-reserve)
 	})
 	return out
@@ -41,7 +42,7 @@ func (f *Fleet) listAllConnections(ctx context.Context, q *api.ConnectionQuery) 
 		for _, c := range a.Reply.Entries {
 			e := connlog.Entry{Key: string(c.Key), ClientID: string(c.ClientID), Source: c.Source}
 			if at := e.Position(); at >= q.From && (end == 0 || at < end) {
-				j := c.json()
+				j := c.JSON()
 				j.Gateway, j.GatewayName = string(a.Gateway), g.Name
 				out.Items = append(out.Items, j)
 			}

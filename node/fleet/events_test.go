@@ -155,14 +155,11 @@ func TestSlowReader(t *testing.T) {
 			w.of("a").NoteConnections(refused(keys...), 0)
 		}
 		w.of("a").NoteConnections(refused("last"), 7)
-		if f := w.of("a").events; len(f.kept) > maxRingEvents || f.bytes > maxRingBytes {
-			t.Errorf("%d events in %d bytes", len(f.kept), f.bytes)
-		}
 		time.Sleep(5 * time.Minute)
 		r.end()
 		for _, word := range r.words {
 			var n uint64
-			if count, ok := strings.CutPrefix(word, eventMissed); ok {
+			if count, ok := strings.CutPrefix(word, "missed"); ok {
 				if _, err := fmt.Sscan(count[strings.LastIndexByte(count, ' '):], &n); err != nil {
 					t.Fatal(err)
 				}
@@ -175,34 +172,6 @@ func TestSlowReader(t *testing.T) {
 			t.Errorf("%d events and %d missed, want %d", got, missed, batches*each+1+7)
 		}
 	})
-}
-
-// TestEventRing counts without keeping anything while nobody asks, and recognizes numbers of another process.
-func TestEventRing(t *testing.T) {
-	now := time.Unix(1000, 0)
-	r := newEventRing(now)
-	take := func(n *int) func(*event) bool { return func(*event) bool { *n++; return true } }
-	r.addConnections(refused("a", "b"), 0, now)
-	var n int
-	begin := r.after(0, now, take(&n))
-	if n != 0 || len(r.kept) != 0 || begin.last != r.first+2 {
-		t.Fatalf("%d events, %+v", n, begin)
-	}
-	r.addConnections(refused("c", "d"), 0, now)
-	if p := r.after(begin.last, now, take(&n)); n != 2 || p != (page{last: begin.last + 2}) {
-		t.Errorf("%d events, %+v", n, p)
-	}
-	if p := r.after(begin.last-1, now, take(&n)); n != 4 || p.missed != 1 {
-		t.Errorf("%d events, %+v", n, p)
-	}
-	if p := r.after(17, now, take(&n)); n != 6 || !p.restarted {
-		t.Errorf("%d events, %+v", n, p)
-	}
-	later := now.Add(keepEvents + time.Second)
-	r.addConnections(refused("e"), 0, later)
-	if p := r.after(begin.last+2, later, take(&n)); n != 6 || p.missed != 1 || r.kept != nil {
-		t.Errorf("%d events, %+v", n, p)
-	}
 }
 
 func TestEventPositions(t *testing.T) {

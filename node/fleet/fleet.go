@@ -5,15 +5,15 @@ import (
 	"errors"
 	"math/rand/v2"
 	"sync/atomic"
-	"time"
 
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/charts"
+	"github.com/turnout-mqtt/turnout/node/internal/events"
 	"github.com/turnout-mqtt/turnout/node/internal/locator"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer"
-	"github.com/turnout-mqtt/turnout/node/series"
 	"github.com/turnout-mqtt/turnout/node/traffic"
 	"github.com/turnout-mqtt/turnout/node/transit"
 	"github.com/turnout-mqtt/turnout/proxy"
@@ -53,7 +53,7 @@ type Options struct {
 }
 
 // Fleet asks all gateways, and answers the questions of the others for this one. It implements api.Sessions, api.NodeFailures, api.Alarms,
-// api.Certificates, api.ConnectionLog, api.Events, api.Series and api.Drainer.
+// api.Certificates, api.ConnectionLog and api.Drainer.
 type Fleet struct {
 	gateways     rpc.Gateways
 	tables       *fsm.Tables
@@ -64,13 +64,12 @@ type Fleet struct {
 	certificates func() []client.Certificate // may be nil
 	monitor      *health.Monitor             // may be nil
 	meter        *traffic.Meter              // may be nil
-	history      *series.History
-	epoch        uint32 // of this process, never 0
+	epoch        uint32                      // of this process, never 0
 
-	events      *eventRing
-	tableEvents tableEvents
-	departures  func([]byte) error  // nil: nobody follows devices that left another gateway
-	farewell    func(fsm.GatewayID) // may be nil
+	events     *events.Hub
+	charts     *charts.Charts
+	departures func([]byte) error  // nil: nobody follows devices that left another gateway
+	farewell   func(fsm.GatewayID) // may be nil
 
 	locator locator.Locator
 
@@ -86,8 +85,9 @@ func Build(o Options) *Fleet {
 		gateways: rpc.Gateways{Tables: o.Tables, Asker: o.Asker}, tables: o.Tables, entrance: o.Entrance, drain: o.Drain,
 		alarms: o.Alarms, certificates: o.Certificates, pulses: o.Pulses, monitor: o.Monitor, meter: o.Meter,
 		epoch: rand.Uint32() | 1, maxDigests: 1 << 20,
-		events: newEventRing(time.Now()), history: series.New(),
 	}
+	f.events = events.NewHub(&f.gateways, func() []peer.Alarm { return f.alarms() }, f.listOwnFailures)
+	f.charts = charts.New(&f.gateways)
 	f.locator = locator.Locator{Gateways: &f.gateways, List: f.listSessionsOf, Directory: o.Directory, Upgrading: o.Upgrading}
 	f.serveCalls(o.Mux)
 	return f
@@ -105,14 +105,18 @@ func (f *Fleet) serveCalls(mux rpc.Mux) {
 	for _, c := range f.listSessionCalls() {
 		c.serve(mux)
 	}
-
-	eventsCall.Serve(mux, answerWhenWhole(f, f.answerEvents))
-	seriesCall.Serve(mux, f.answerSeries)
-	peaksCall.Serve(mux, f.answerPeaks)
+	events.Call.Serve(mux, answerWhenWhole(f, f.events.Answer))
+	f.charts.Serve(mux)
 
 	departuresCall.Serve(mux, f.answerDepartures)
 	farewellCall.Serve(mux, f.answerFarewell)
 }
+
+// Events returns the events of this gateway. The Fleet passes them on in an upgrade.
+func (f *Fleet) Events() *events.Hub { return f.events }
+
+// Charts returns the history of key figures. The Fleet passes it on in an upgrade.
+func (f *Fleet) Charts() *charts.Charts { return f.charts }
 
 // Drain implements api.Drainer.
 func (f *Fleet) Drain(ctx context.Context, id fsm.GatewayID) error {

@@ -3,13 +3,17 @@ package fleet
 import (
 	"context"
 
+	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/events"
 	"github.com/turnout-mqtt/turnout/node/internal/locator"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer"
+	"github.com/turnout-mqtt/turnout/node/series"
 	"github.com/turnout-mqtt/turnout/node/traffic"
 	"github.com/turnout-mqtt/turnout/proxy"
+	"github.com/turnout-mqtt/turnout/proxy/connlog"
 	"github.com/turnout-mqtt/turnout/proxy/health"
 )
 
@@ -37,6 +41,37 @@ func (f *Fleet) LocateMany(ctx context.Context, keys []fsm.DeviceKey) []Whereabo
 // LocateAt is [Fleet.LocateMany] for a caller that knows which gateways to ask.
 func (f *Fleet) LocateAt(ctx context.Context, keys []fsm.DeviceKey, ids []fsm.GatewayID) []Whereabouts {
 	return f.locator.FindAt(ctx, keys, ids)
+}
+
+// DeviceNews is what happened to the devices of one gateway.
+type DeviceNews = events.DeviceNews
+
+// FollowDevices asks a gateway for the sessions that began and ended there after a position. Position 0 is the present.
+func (f *Fleet) FollowDevices(ctx context.Context, id fsm.GatewayID, after uint64) (DeviceNews, error) {
+	return f.events.FollowDevices(ctx, id, after)
+}
+
+// NoteConnections takes in what happened to devices at this gateway. It never waits.
+func (f *Fleet) NoteConnections(batch []connlog.Entry, lost int) {
+	f.events.NoteConnections(batch, lost)
+}
+
+// RunEvents notes changes of the tables, of alarms and of broker nodes until ctx ends.
+func (f *Fleet) RunEvents(ctx context.Context) { f.events.Run(ctx) }
+
+// FollowEvents implements api.Events.
+func (f *Fleet) FollowEvents(ctx context.Context, q api.EventQuery, send func([]client.Event, string) error) {
+	f.events.FollowEvents(ctx, q, send)
+}
+
+// RememberSeries records the key figures of this gateway until ctx ends.
+func (f *Fleet) RememberSeries(ctx context.Context, read func() series.Sample) {
+	f.charts.History.Run(ctx, read)
+}
+
+// ListSeries implements api.Series.
+func (f *Fleet) ListSeries(ctx context.Context, q client.SeriesQuery) (client.SeriesList, error) {
+	return f.charts.ListSeries(ctx, q)
 }
 
 // Released versions built a Fleet step by step. Programs that do so must finish before they open their peer.

@@ -2,10 +2,10 @@ package fleet
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/events"
 	"github.com/turnout-mqtt/turnout/node/transit"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 )
@@ -19,21 +19,8 @@ const (
 
 // identity keeps the ids of sessions, the cursors of lists and the positions in the stream of events valid.
 type identity struct {
-	Epoch uint32    `cbor:"1,keyasint"`
-	Ring  savedRing `cbor:"2,keyasint"` // without events
-}
-
-type savedRing struct {
-	First  uint64       `cbor:"1,keyasint"`
-	Last   uint64       `cbor:"2,keyasint"`
-	Asked  time.Time    `cbor:"3,keyasint"`
-	Events []savedEvent `cbor:"4,keyasint,omitempty"`
-}
-
-type savedEvent struct {
-	Kind  string        `cbor:"1,keyasint"`
-	State string        `cbor:"2,keyasint,omitempty"`
-	Entry connlog.Entry `cbor:"3,keyasint"`
+	Epoch uint32       `cbor:"1,keyasint"`
+	Ring  events.Saved `cbor:"2,keyasint"` // without events
 }
 
 func newUpgradingError() error {
@@ -44,9 +31,9 @@ func newUpgradingError() error {
 func (f *Fleet) BeginHandOver(l *transit.Link) {
 	f.moved.Store(0)
 	f.offerSessions(l)
-	f.history.BeginHandOver(l)
-	transit.Offer(l, callIdentity, func() identity { return identity{f.epoch, f.events.exportState(false)} })
-	transit.Offer(l, callRing, func() savedRing { return f.events.exportState(true) })
+	f.charts.History.BeginHandOver(l)
+	transit.Offer(l, callIdentity, func() identity { return identity{f.epoch, f.events.Save(false)} })
+	transit.Offer(l, callRing, func() events.Saved { return f.events.Save(true) })
 	transit.Offer(l, callLog, f.entrance.Connections().ListEntries)
 	f.handOver.Store(l)
 }
@@ -57,54 +44,27 @@ func (f *Fleet) JoinHandOver(l *transit.Link) error {
 	if err != nil {
 		return err
 	}
-	r := f.events
-	f.epoch, r.first, r.last, r.joined = id.Epoch, id.Ring.First, id.Ring.Last, id.Ring.Last
-	r.active, r.asked = true, id.Ring.Asked
+	f.epoch = id.Epoch
+	f.events.Continue(id.Ring)
 	f.handOver.Store(l)
 	f.offerSessions(l)
-	return f.history.JoinHandOver(l)
+	return f.charts.History.JoinHandOver(l)
 }
 
 // EndHandOver implements transit.Part.
 func (f *Fleet) EndHandOver(l *transit.Link) {
-	if old, err := transit.Fetch[savedRing](l, callRing); err == nil {
-		f.events.insertEarlier(&old)
+	if old, err := transit.Fetch[events.Saved](l, callRing); err == nil {
+		f.events.InsertEarlier(&old)
 	} else if l.Split() {
-		f.events.add(time.Now(), event{kind: eventMissed})
+		f.events.NoteGap()
 	}
 	f.handOver.Store(nil)
-	f.history.EndHandOver(l)
+	f.charts.History.EndHandOver(l)
 	entries, _ := transit.Fetch[[]connlog.Entry](l, callLog) // a crash loses them, as at any other time
 	f.entrance.Connections().AddEarlier(entries)
 }
 
-func (r *eventRing) exportState(withEvents bool) savedRing {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	out := savedRing{First: r.first, Last: r.last, Asked: r.asked}
-	for i := 0; withEvents && i < len(r.kept); i++ {
-		out.Events = append(out.Events, savedEvent{r.kept[i].kind, r.kept[i].state, r.kept[i].Entry})
-	}
-	return out
-}
-
-// insertEarlier puts the events of the old process before those of this one, whose numbers nobody has seen yet.
-func (r *eventRing) insertEarlier(old *savedRing) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	own := r.last - r.joined
-	if r.last = old.Last + own; !r.active || uint64(len(r.kept)) < own {
-		return // they count as missed
-	}
-	earlier := make([]event, len(old.Events))
-	for i, e := range old.Events {
-		earlier[i] = event{kind: e.Kind, state: e.State, Entry: e.Entry}
-		r.bytes += earlier[i].size()
-	}
-	r.kept = slices.Concat(earlier, r.kept) // the next event restores the bounds
-}
-
-// answerWhenWhole is for questions that only one process can answer. They wait for the end of a short hand-over.
+// answerWhenWhole is for questions that only one process can answer. They wait for the end of a short upgrade.
 func answerWhenWhole[Request, Reply any](f *Fleet, answer answerFunc[Request, Reply]) answerFunc[Request, Reply] {
 	return func(ctx context.Context, r Request) (none Reply, _ error) {
 		if !awaitCondition(ctx, func() bool { return !f.handOver.Load().Split() }) {

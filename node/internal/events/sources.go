@@ -1,4 +1,4 @@
-package fleet
+package events
 
 import (
 	"context"
@@ -64,11 +64,11 @@ func (t *tableEvents) after(index uint64) (found []tableEvent, last uint64, gone
 	return found, t.index, index < t.from
 }
 
-// RunEvents notes changes of the tables, of alarms and of broker nodes until ctx ends.
-func (f *Fleet) RunEvents(ctx context.Context) {
+// Run notes changes of the tables, of alarms and of broker nodes until ctx ends.
+func (h *Hub) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
-	running.Go(func() { f.watchTables(ctx) })
+	running.Go(func() { h.watchTables(ctx) })
 	var before map[condition]event // nil: nobody was interested
 	tick := time.NewTicker(lookPause)
 	defer tick.Stop()
@@ -77,31 +77,31 @@ func (f *Fleet) RunEvents(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case now := <-tick.C:
-			if !f.events.wanted(now) {
+			if !h.ring.wanted(now) {
 				before = nil
 				continue
 			}
-			next := f.conditions()
+			next := h.listConditions()
 			if before != nil {
-				f.events.add(now, changedConditions(before, next)...)
+				h.ring.add(now, changedConditions(before, next)...)
 			}
 			before = next
 		}
 	}
 }
 
-func (f *Fleet) watchTables(ctx context.Context) {
-	topo := f.tables.Topology()
-	f.tableEvents.begin(topo)
+func (h *Hub) watchTables(ctx context.Context) {
+	topo := h.tables.Topology()
+	h.tableEvents.begin(topo)
 	for {
-		next, err := f.tables.WaitTopology(ctx, topo)
+		next, err := h.tables.WaitTopology(ctx, topo)
 		if err != nil {
 			return
 		}
 		if next.Index < topo.Index { // a backup was restored
-			f.tableEvents.begin(next)
+			h.tableEvents.begin(next)
 		} else {
-			f.tableEvents.add(next, compareTopologies(topo, next), time.Now())
+			h.tableEvents.add(next, compareTopologies(topo, next), time.Now())
 		}
 		topo = next
 	}
@@ -113,13 +113,13 @@ type condition struct {
 	node       fsm.NodeID
 }
 
-func (f *Fleet) conditions() map[condition]event {
+func (h *Hub) listConditions() map[condition]event {
 	out := map[condition]event{}
-	for _, a := range f.alarms() {
+	for _, a := range h.alarms() {
 		out[condition{kind: "alarm", name: a.Name}] = event{kind: "alarm", state: "on", Entry: connlog.Entry{Reason: a.Name, Text: a.Text}}
 	}
-	topo := f.tables.Topology()
-	for _, x := range f.listOwnFailures() {
+	topo := h.tables.Topology()
+	for _, x := range h.failures() {
 		if c := topo.ClusterOfNode(x.Node); c != nil {
 			n, _ := c.Node(x.Node)
 			out[condition{kind: "node", node: x.Node}] = event{kind: "node", state: "failing", Entry: connlog.Entry{

@@ -1,4 +1,9 @@
-package fleet
+// Package events keeps what happens at one gateway, and streams the events of all gateways to readers of the admin API.
+//
+// Each gateway numbers its events and keeps the latest ones in a ring, but only while somebody asks (ring.go). Device
+// events come from the proxy; sources.go derives the others from alarms and tables. The gateway of a reader polls all
+// gateways (stream.go). A reader that is too slow learns how many events it missed. Nothing is stored on disk.
+package events
 
 import (
 	"context"
@@ -7,11 +12,34 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
+	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
+	"github.com/turnout-mqtt/turnout/proxy/health"
 )
 
-var eventsCall = rpc.Method[eventsRequest, eventsReply]{Name: "events"}
+// maxReplyBytes is about how many bytes of events one reply has.
+const maxReplyBytes = 512 << 10
+
+// Hub has the events of this gateway. It implements api.Events. Any goroutine may use it.
+type Hub struct {
+	gateways *rpc.Gateways
+	tables   *fsm.Tables
+	alarms   func() []peer.Alarm
+	failures func() []health.NodeFailure // the broker nodes that this gateway cannot use
+
+	ring        *eventRing
+	tableEvents tableEvents
+}
+
+// NewHub returns a Hub. The caller serves [Call], because it knows when an upgrade has split the events.
+func NewHub(g *rpc.Gateways, alarms func() []peer.Alarm, failures func() []health.NodeFailure) *Hub {
+	return &Hub{gateways: g, tables: g.Tables, alarms: alarms, failures: failures, ring: newEventRing(time.Now())}
+}
+
+// Call asks a gateway for its events.
+var Call = rpc.Method[eventsRequest, eventsReply]{Name: "events"}
 
 // eventsRequest asks a gateway for its events after a number.
 type eventsRequest struct {
@@ -37,7 +65,7 @@ type eventAnswer struct {
 	Number uint64     `cbor:"1,keyasint"`
 	Type   string     `cbor:"2,keyasint"`
 	State  string     `cbor:"3,keyasint,omitempty"`
-	About  connection `cbor:"4,keyasint"`
+	About  Connection `cbor:"4,keyasint"`
 }
 
 func newEventsRequest(q *api.EventQuery) eventsRequest {
@@ -50,12 +78,13 @@ func (r *eventsRequest) filter() *eventFilter {
 	return &eventFilter{r.Types, connlog.Filter{Device: string(r.Device), Reason: r.Reason, Username: string(r.Username), Source: r.Source, Cluster: r.Cluster}}
 }
 
-func (f *Fleet) answerEvents(_ context.Context, r eventsRequest) (out eventsReply, _ error) {
+// Answer serves [Call].
+func (h *Hub) Answer(_ context.Context, r eventsRequest) (out eventsReply, _ error) {
 	filter, size, number := r.filter(), 0, uint64(0)
 	var found []event
 	var numbers []uint64
-	p := f.events.after(r.After, time.Now(), func(e *event) bool {
-		if len(found) == maxPage || size > maxPageBytes {
+	p := h.ring.after(r.After, time.Now(), func(e *event) bool {
+		if len(found) == rpc.MaxItems || size > maxReplyBytes {
 			out.More = true
 			return false
 		}
@@ -70,7 +99,7 @@ func (f *Fleet) answerEvents(_ context.Context, r eventsRequest) (out eventsRepl
 	out.More = out.More || number == maxRingScan
 	for i := range found { // outside of the lock
 		out.Events = append(out.Events, eventAnswer{
-			Number: p.last - number + numbers[i], Type: found[i].kind, State: found[i].state, About: newConnection(&found[i].Entry),
+			Number: p.last - number + numbers[i], Type: found[i].kind, State: found[i].state, About: NewConnection(&found[i].Entry),
 		})
 	}
 	return out, nil
@@ -78,7 +107,7 @@ func (f *Fleet) answerEvents(_ context.Context, r eventsRequest) (out eventsRepl
 
 // json returns the event as the admin API shows it, without ID and gateway.
 func (e *eventAnswer) json() client.Event {
-	c := e.About.json()
+	c := e.About.JSON()
 	out := client.Event{
 		Type: e.Type, Time: c.Last, State: e.State, Reason: c.Reason, Cause: c.Cause, Key: c.Key, ClientID: c.ClientID, Username: c.Username, Remote: c.Remote,
 		Listener: c.Listener, Protocol: c.Protocol, Cluster: c.Cluster, Node: c.Node, Attempts: c.Attempts,
@@ -90,6 +119,6 @@ func (e *eventAnswer) json() client.Event {
 }
 
 // NoteConnections takes in what happened to devices at this gateway. It never waits. lost more events could not be handed over.
-func (f *Fleet) NoteConnections(batch []connlog.Entry, lost int) {
-	f.events.addConnections(batch, lost, time.Now())
+func (h *Hub) NoteConnections(batch []connlog.Entry, lost int) {
+	h.ring.addConnections(batch, lost, time.Now())
 }

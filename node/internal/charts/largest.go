@@ -1,4 +1,4 @@
-package fleet
+package charts
 
 import (
 	"cmp"
@@ -10,11 +10,14 @@ import (
 	"github.com/turnout-mqtt/turnout/node/series"
 )
 
+// peaksTimeout is short, because the chart waits for the peaks before it asks for its values.
+const peaksTimeout = time.Second
+
 var peaksCall = rpc.Method[seriesRequest, peaksReply]{Name: "series-peaks"}
 
 // peaksReply has the most sessions that each cluster had on one gateway during the steps of a seriesRequest.
 type peaksReply struct {
-	Clusters []clusterPeak `cbor:"1,keyasint,omitempty"` // the maxPage largest
+	Clusters []clusterPeak `cbor:"1,keyasint,omitempty"` // the rpc.MaxItems largest
 }
 
 type clusterPeak struct {
@@ -22,9 +25,9 @@ type clusterPeak struct {
 	Sessions int    `cbor:"2,keyasint"`
 }
 
-func (f *Fleet) answerPeaks(_ context.Context, r seriesRequest) (peaksReply, error) {
+func (c *Charts) answerPeaks(_ context.Context, r seriesRequest) (peaksReply, error) {
 	isSessions := func(k series.Key) bool { return k.Name == seriesSessions }
-	_, rows := f.history.Read(time.Duration(r.Step)*time.Second, r.From, r.To, isSessions)
+	_, rows := c.History.Read(time.Duration(r.Step)*time.Second, r.From, r.To, isSessions)
 	peaks := make([]clusterPeak, len(rows))
 	for i, row := range rows {
 		peaks[i].Name = row.Label
@@ -35,27 +38,27 @@ func (f *Fleet) answerPeaks(_ context.Context, r seriesRequest) (peaksReply, err
 		}
 	}
 	slices.SortFunc(peaks, func(a, b clusterPeak) int { return cmp.Compare(b.Sessions, a.Sessions) })
-	return peaksReply{peaks[:min(len(peaks), maxPage)]}, nil
+	return peaksReply{peaks[:min(len(peaks), rpc.MaxItems)]}, nil
 }
 
 // findLargestClusters returns the clusters that get a series of their own, which must be the same for all gateways.
 // The peak of sessions decides, so a large cluster stays in the chart when it loses its devices. Recorded devices
 // break ties, also where older gateways report no peaks.
-func (f *Fleet) findLargestClusters(ctx context.Context, r seriesRequest, limit int) (names []string) {
+func (c *Charts) findLargestClusters(ctx context.Context, r seriesRequest, limit int) (names []string) {
 	recorded, peaks := map[string]int{}, map[string]int{}
-	for _, c := range f.tables.Topology().Clusters {
-		names = append(names, string(c.Name))
-		recorded[string(c.Name)] = f.tables.DevicesIn(c.ID)
+	for _, cluster := range c.gateways.Tables.Topology().Clusters {
+		names = append(names, string(cluster.Name))
+		recorded[string(cluster.Name)] = c.gateways.Tables.DevicesIn(cluster.ID)
 	}
 	if len(names) <= limit {
 		return names
 	}
-	ctx, cancel := context.WithTimeout(ctx, countWait)
+	ctx, cancel := context.WithTimeout(ctx, peaksTimeout)
 	defer cancel()
-	answers, _ := peaksCall.AskAll(ctx, &f.gateways, r)
+	answers, _ := peaksCall.AskAll(ctx, c.gateways, r)
 	for _, a := range answers {
-		for _, c := range a.Reply.Clusters {
-			peaks[c.Name] += c.Sessions
+		for _, peak := range a.Reply.Clusters {
+			peaks[peak.Name] += peak.Sessions
 		}
 	}
 	slices.SortFunc(names, func(a, b string) int {

@@ -1,4 +1,6 @@
-package fleet
+// Package charts answers the admin API's questions for the recent history of key figures. Each gateway keeps its own
+// figures in a series.History. This package asks all gateways for them, and adds them up step by step (merge.go).
+package charts
 
 import (
 	"cmp"
@@ -45,13 +47,23 @@ type seriesRow struct {
 	Values []byte `cbor:"3,keyasint"` // float32 for each step, big-endian
 }
 
-// RememberSeries records the key figures of this gateway until ctx ends.
-func (f *Fleet) RememberSeries(ctx context.Context, read func() series.Sample) {
-	f.history.Run(ctx, read)
+// Charts implements api.Series.
+type Charts struct {
+	History  *series.History // of this gateway; the caller runs it
+	gateways *rpc.Gateways
 }
 
-func (f *Fleet) answerSeries(_ context.Context, r seriesRequest) (out seriesReply, _ error) {
-	applied, rows := f.history.Read(time.Duration(r.Step)*time.Second, r.From, r.To, func(k series.Key) bool {
+// New returns Charts with an empty history.
+func New(g *rpc.Gateways) *Charts { return &Charts{series.New(), g} }
+
+// Serve adds the calls that Charts answers.
+func (c *Charts) Serve(mux rpc.Mux) {
+	seriesCall.Serve(mux, c.answerSeries)
+	peaksCall.Serve(mux, c.answerPeaks)
+}
+
+func (c *Charts) answerSeries(_ context.Context, r seriesRequest) (out seriesReply, _ error) {
+	applied, rows := c.History.Read(time.Duration(r.Step)*time.Second, r.From, r.To, func(k series.Key) bool {
 		return len(r.Names) == 0 || slices.Contains(r.Names, k.Name)
 	})
 	for _, index := range applied {
@@ -87,15 +99,15 @@ func packed(values []float32) []byte {
 }
 
 // ListSeries implements api.Series.
-func (f *Fleet) ListSeries(ctx context.Context, q client.SeriesQuery) (client.SeriesList, error) {
+func (c *Charts) ListSeries(ctx context.Context, q client.SeriesQuery) (client.SeriesList, error) {
 	step := int64(q.Step / time.Second)
 	now, count := time.Now().Unix()/step, int(int64(q.Since/time.Second)/step)
 	// One step more, because another gateway's clock may be ahead; and some before, because the last steps may be left out.
 	request := seriesRequest{Step: int(step), From: now - int64(count) - clockSlack, To: now + 1, Names: q.Names}
 	if len(q.Names) == 0 || slices.Contains(q.Names, seriesSessions) {
-		request.Clusters = f.findLargestClusters(ctx, request, cmp.Or(q.Clusters, maxSeriesClusters))
+		request.Clusters = c.findLargestClusters(ctx, request, cmp.Or(q.Clusters, maxSeriesClusters))
 	}
-	answers, missing := seriesCall.AskAll(ctx, &f.gateways, request)
+	answers, missing := seriesCall.AskAll(ctx, c.gateways, request)
 	var pasts []*past
 	for _, a := range answers {
 		if a.Reply.Cut {
@@ -119,7 +131,7 @@ func (f *Fleet) ListSeries(ctx context.Context, q client.SeriesQuery) (client.Se
 		out.Items = describe(merge(pasts), &q)
 		return out, nil
 	}
-	values, topo := 0, f.tables.Topology()
+	values, topo := 0, c.gateways.Tables.Topology()
 	for _, p := range pasts {
 		items := describe(p.rows, &q)
 		if values += len(items) * count; values > maxSeriesValues {

@@ -1,4 +1,4 @@
-package fleet
+package events
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 )
 
 const (
@@ -21,7 +22,7 @@ const (
 // eventStream collects the events of all gateways for one reader. A goroutine for each gateway asks for a page, and asks for the next one when the reader
 // has taken it. So a slow reader holds one page of each gateway, and the gateways count what they had to forget meanwhile.
 type eventStream struct {
-	*Fleet
+	*Hub
 	query    api.EventQuery
 	position api.EventPosition
 	send     func([]client.Event, string) error
@@ -45,17 +46,17 @@ type eventPage struct {
 }
 
 // FollowEvents implements api.Events.
-func (f *Fleet) FollowEvents(ctx context.Context, q api.EventQuery, send func([]client.Event, string) error) {
+func (h *Hub) FollowEvents(ctx context.Context, q api.EventQuery, send func([]client.Event, string) error) {
 	ctx, cancel := context.WithCancel(ctx)
-	s := &eventStream{Fleet: f, query: q, send: send, position: q.After, pages: make(chan eventPage), sources: map[fsm.GatewayID]*eventSource{}}
+	s := &eventStream{Hub: h, query: q, send: send, position: q.After, pages: make(chan eventPage), sources: map[fsm.GatewayID]*eventSource{}}
 	if s.position == nil {
 		s.position = api.EventPosition{}
 	}
 	if s.position[api.EventsOfTables] == 0 {
-		s.position[api.EventsOfTables] = f.tables.Topology().Index
+		s.position[api.EventsOfTables] = h.tables.Topology().Index
 	}
 	if s.position[api.EventsOfChanges] == 0 {
-		s.position[api.EventsOfChanges] = f.tables.Index()
+		s.position[api.EventsOfChanges] = h.tables.Index()
 	}
 	defer s.asking.Wait()
 	defer cancel()
@@ -132,7 +133,7 @@ func (s *eventStream) ask(ctx context.Context, id fsm.GatewayID, after uint64) {
 	r := newEventsRequest(&s.query)
 	r.After = after
 	for {
-		reply, err := eventsCall.Ask(ctx, &s.gateways, id, r)
+		reply, err := Call.Ask(ctx, s.gateways, id, r)
 		pause := eventsPause
 		if err == nil {
 			r.After = reply.Last
@@ -220,7 +221,7 @@ func (s *eventStream) fromTables() (out []client.Event) {
 		if !filter.match(&events[i].event) {
 			continue
 		}
-		e := (&eventAnswer{Type: events[i].kind, State: events[i].state, About: newConnection(&events[i].Entry)}).json()
+		e := (&eventAnswer{Type: events[i].kind, State: events[i].state, About: NewConnection(&events[i].Entry)}).json()
 		if g := events[i].gateway; g != nil {
 			e.Gateway, e.GatewayName = string(g.ID), g.Name
 		}
@@ -235,7 +236,7 @@ func (s *eventStream) fromTables() (out []client.Event) {
 func (s *eventStream) fromHistory() (out []client.Event) {
 	q := &s.query
 	wanted := q.Gateway == "" && q.Reason == "" && q.Username == "" && !q.Source.IsValid() && (len(q.Types) == 0 || slices.Contains(q.Types, "change"))
-	for _, c := range s.tables.Changes(s.position[api.EventsOfChanges], maxPage) {
+	for _, c := range s.tables.Changes(s.position[api.EventsOfChanges], rpc.MaxItems) {
 		s.position[api.EventsOfChanges] = c.Seq
 		if !wanted || q.Device != "" && !api.ConcernsDevice(&c, fsm.DeviceKey(q.Device)) || q.Cluster != "" && !api.ConcernsCluster(&c, q.Cluster) {
 			continue

@@ -1,6 +1,7 @@
-package fleet
+package charts
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -8,10 +9,38 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/series"
+	"github.com/turnout-mqtt/turnout/test/harness/tables"
 )
+
+// town is a fleet in memory. A gateway without calls cannot be reached.
+type town struct {
+	parts map[fsm.GatewayID]*Charts
+	calls map[fsm.GatewayID]rpc.Mux
+}
+
+func newTown(t *testing.T, ids ...fsm.GatewayID) *town {
+	w := &town{map[fsm.GatewayID]*Charts{}, map[fsm.GatewayID]rpc.Mux{}}
+	state := tables.New(t, fsm.Policy{Kind: fsm.PolicyRefuse})
+	state.AddCluster("one", 1)
+	state.AddCluster("two", 1)
+	for _, id := range ids {
+		state.Write(&fsm.PutGateway{Gateway: fsm.Gateway{ID: id, Name: string(id), PeerAddress: "127.0.0.1:7400"}})
+		w.parts[id], w.calls[id] = New(&rpc.Gateways{Tables: state.Tables, Asker: w}), rpc.Mux{}
+		w.parts[id].Serve(w.calls[id])
+	}
+	return w
+}
+
+func (w *town) Ask(ctx context.Context, id fsm.GatewayID, call string, request []byte) ([]byte, error) {
+	if w.calls[id] == nil {
+		return nil, rpc.ErrUnreachable
+	}
+	return w.calls[id][call](ctx, request)
+}
 
 // words writes an answer down, one series a line. A gap is a dash.
 func words(l *client.SeriesList) string {
@@ -34,7 +63,7 @@ func words(l *client.SeriesList) string {
 func TestSeriesOfAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTown(t, "a", "b", "c", "d")
-		w.dead["d"] = peer.ErrUnreachable
+		delete(w.calls, "d")
 		start := time.Now()
 		sample := func(step int, sessions, fast, slow float64, applied uint64) series.Sample {
 			return series.Sample{
@@ -47,16 +76,16 @@ func TestSeriesOfAll(t *testing.T) {
 		}
 		for step := 1; step <= 4; step++ {
 			time.Sleep(10 * time.Second)
-			w.parts["a"].history.Add(time.Now(), sample(step, 100, 99, 0, uint64(100*step)))
+			w.parts["a"].History.Add(time.Now(), sample(step, 100, 99, 0, uint64(100*step)))
 			if step > 2 {
-				w.parts["b"].history.Add(time.Now(), sample(step-2, 10, 0, 1, uint64(100*step-7)))
+				w.parts["b"].History.Add(time.Now(), sample(step-2, 10, 0, 1, uint64(100*step-7)))
 			}
 			if step < 4 {
-				w.parts["c"].history.Add(time.Now(), sample(step, 1, 0, 0, uint64(100*step)))
+				w.parts["c"].History.Add(time.Now(), sample(step, 1, 0, 0, uint64(100*step)))
 			}
 		}
 		q := client.SeriesQuery{Since: 40 * time.Second, Step: 10 * time.Second}
-		got, err := w.of("a").ListSeries(t.Context(), q)
+		got, err := w.parts["a"].ListSeries(t.Context(), q)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -76,7 +105,7 @@ lag: - 0 0 7
 		}
 
 		q.Names, q.ByGateway = []string{"sessions"}, true
-		if got, err = w.of("b").ListSeries(t.Context(), q); err != nil {
+		if got, err = w.parts["b"].ListSeries(t.Context(), q); err != nil {
 			t.Fatal(err)
 		}
 		if want, have := strings.TrimLeft(`
@@ -101,7 +130,7 @@ func TestSeriesSize(t *testing.T) {
 		for n := range 2 * maxSeriesRows {
 			s.Values[series.Key{Name: "connects", Label: fmt.Sprint(n)}] = 1
 		}
-		w.parts["a"].history.Add(now.Add(time.Duration(i-1440)*time.Minute).Truncate(time.Minute), s)
+		w.parts["a"].History.Add(now.Add(time.Duration(i-1440)*time.Minute).Truncate(time.Minute), s)
 	}
 	b, err := rpc.CBOR.Marshal(seriesRequest{Step: 60, From: now.Unix()/60 - 1443, To: now.Unix()/60 + 1})
 	if err != nil {
@@ -111,7 +140,7 @@ func TestSeriesSize(t *testing.T) {
 	if err != nil || len(reply) > peer.MaxCallReply || len(reply) < peer.MaxCallReply/2 {
 		t.Errorf("%d bytes, %v", len(reply), err)
 	}
-	got, err := w.of("a").ListSeries(t.Context(), client.SeriesQuery{Since: time.Hour, Step: time.Minute})
+	got, err := w.parts["a"].ListSeries(t.Context(), client.SeriesQuery{Since: time.Hour, Step: time.Minute})
 	if err != nil || !got.Partial {
 		t.Errorf("an answer without some rows looks complete: %v", err)
 	}
@@ -126,11 +155,11 @@ func TestSeriesOfLargestClusters(t *testing.T) {
 		}
 		for _, n := range []float64{90, 0} {
 			time.Sleep(series.Short)
-			w.of("a").history.Add(time.Now(), sample("one", 5))
-			w.of("b").history.Add(time.Now(), sample("two", n))
+			w.parts["a"].History.Add(time.Now(), sample("one", 5))
+			w.parts["b"].History.Add(time.Now(), sample("two", n))
 		}
 		q := client.SeriesQuery{Since: 2 * series.Short, Step: series.Short, Names: []string{"sessions"}, Clusters: 1}
-		got, err := w.of("a").ListSeries(t.Context(), q)
+		got, err := w.parts["a"].ListSeries(t.Context(), q)
 		if err != nil || words(&got) != "sessions: 5 5\nsessions two: 90 0\n" {
 			t.Errorf("%s%v", words(&got), err)
 		}
