@@ -22,10 +22,6 @@ func (n *Node) newApplicationServer(o Options) (*application.Server, error) {
 	})
 }
 
-func (n *Node) answerClaim(c application.Claim) []application.Claim {
-	return n.listeners.AnswerClaim(c)
-}
-
 // openApplicationListeners needs the open gateway, which has read the certificates.
 func (n *Node) openApplicationListeners(ctx context.Context) error {
 	for _, c := range n.config.Listeners {

@@ -2,25 +2,43 @@ package node
 
 import (
 	"context"
+	"maps"
 
 	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/applications"
+	"github.com/turnout-mqtt/turnout/node/fleet"
+	"github.com/turnout-mqtt/turnout/node/internal/locator"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/locate"
 )
 
-// connectRouter builds the router for the messages of applications.
-func (n *Node) connectRouter(strays *locate.Strays) {
+// buildApplications makes the listeners of applications, the router for their messages, and the overview for operators.
+func (n *Node) buildApplications(o Options, mux rpc.Mux) (err error) {
+	strays := locate.NewStrays(n.tables)
+	mux[locate.CallName] = strays.Answer
 	n.router = locate.NewRouter(locate.Options{
-		Tables: n.tables, Strays: strays, Network: excusingNetwork{n.peer, &n.transit.Leases}, Explain: n.gateway.Explain,
-		LocateAt: locate.NewBatcher(n.fleet.LocateAt).LocateAt,
-		Fence:    n.fence,
+		Tables: n.tables, Strays: strays, Network: runningGateways{n.peer, n.locator}, Explain: n.gateway.Explain,
+		LocateAt: locate.NewBatcher(n.locator.FindAt).LocateAt, Fence: n.fence,
 	})
+	if n.listeners, err = n.newApplicationServer(o); err != nil {
+		return err
+	}
+	n.applications = applications.Overview{
+		Tables: n.tables, Peer: n.peer, ListLocal: n.listApplications, DisconnectLocal: n.listeners.Disconnect,
+	}
+	maps.Copy(mux, n.applications.Calls())
+	maps.Copy(mux, fleet.ServeClaims(n.listeners.AnswerClaim))
+	return nil
 }
 
-// connectOverview needs the peer and the application listeners.
-func (n *Node) connectOverview() {
-	o := &n.applications
-	o.Tables, o.Peer, o.ListLocal, o.DisconnectLocal = n.tables, n.peer, n.listApplications, n.listeners.Disconnect
+// runningGateways gives the router the locator's view of which gateways run.
+type runningGateways struct {
+	locate.Network
+	locator *locator.Locator
 }
+
+func (g runningGateways) Alive(id fsm.GatewayID) bool { return g.locator.IsRunning(id) }
 
 // listApplications describes the applications of this gateway for the admin API.
 func (n *Node) listApplications() (list []client.Application) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/fleet"
 	"github.com/turnout-mqtt/turnout/proxy"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 )
@@ -63,4 +64,14 @@ func (h *hall) NodeFailures() []proxy.NodeFailure { return nil }
 func (h *hall) Drain(_ context.Context, perSecond int, _ string) error {
 	h.rate = perSecond
 	return nil
+}
+
+// serveDevicesWith replaces the proxy. Call it before Open.
+func (n *Node) serveDevicesWith(e interface {
+	entrance
+	fleet.Entrance
+},
+) {
+	n.devices = e
+	n.fleet.Connect(n.peer, e)
 }

@@ -4,18 +4,22 @@ import (
 	"context"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/ledger"
 	"github.com/turnout-mqtt/turnout/node/retained"
 	"github.com/turnout-mqtt/turnout/proxy"
 )
 
-// buildLedger makes the parts that carry sessions. It needs the peer and the commander.
-func (n *Node) buildLedger(o Options) {
+// buildLedger makes the parts that carry sessions.
+func (n *Node) buildLedger(o Options, mux rpc.Mux) error {
+	n.fence = ledger.NewFence(n.tables)
+	mux[ledger.CallName] = n.fence.Answer
 	n.retained = retained.NewStore(n.tables, n.commander.DialChannel)
 	n.ledger = ledger.New(ledger.Options{
 		Tables: n.tables, Peer: n.peer, Retained: n.retained, Lister: n.commander.SubscriptionLister,
-		Connected: n.hasSessionAt, Logger: o.Logger.With("part", "carry"), Registerer: o.Registerer,
+		Connected: n.hasSessionAt, Logger: n.partLogger("carry"), Registerer: o.Registerer,
 	})
+	return nil
 }
 
 func (n *Node) followRestores(ctx context.Context) {

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/node/fleet"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/webhook"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
@@ -14,7 +13,7 @@ import (
 type neighbours struct {
 	tables  *fsm.Tables
 	status  func() peer.Status
-	fleet   *fleet.Fleet
+	node    *Node
 	excuses func(fsm.GatewayID) bool // the gateway is handing over
 }
 
@@ -40,11 +39,11 @@ func (n neighbours) Gateways() (list []webhook.Neighbour, ok bool) {
 
 // FollowDevices implements webhook.Fleet.
 func (n neighbours) FollowDevices(ctx context.Context, gateway string, after uint64) (webhook.News, error) {
-	news, err := n.fleet.FollowDevices(ctx, fsm.GatewayID(gateway), after)
+	news, err := n.node.fleet.FollowDevices(ctx, fsm.GatewayID(gateway), after)
 	return webhook.News(news), err
 }
 
 // EachSession implements webhook.Fleet.
 func (n neighbours) EachSession(ctx context.Context, gateway string, f func(*connlog.Entry)) error {
-	return n.fleet.EachSession(ctx, fsm.GatewayID(gateway), f)
+	return n.node.fleet.EachSession(ctx, fsm.GatewayID(gateway), f)
 }

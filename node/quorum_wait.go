@@ -7,14 +7,15 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer"
 )
 
-const (
-	callStaying = "staying" // succeeds if the gateway is ready and does not stop
+// stayingCall succeeds if the gateway is ready and does not stop.
+var stayingCall = rpc.Method[rpc.None, rpc.None]{Name: "staying", Codec: rpc.Bytes}
 
-	quorumPoll       = 500 * time.Millisecond
-	quorumAskTimeout = 2 * time.Second
+const (
+	quorumPoll = 500 * time.Millisecond
 	// lostQuorumPolls is how many polls in a row must find the quorum lost anyway. One missed answer proves nothing.
 	lostQuorumPolls = 3
 )
@@ -27,12 +28,11 @@ type quorumWait struct {
 	log   *slog.Logger
 }
 
-// answerStaying answers callStaying.
-func (n *Node) answerStaying(context.Context, []byte) ([]byte, error) {
+func (n *Node) answerStaying(context.Context, rpc.None) (rpc.None, error) {
 	if n.draining.Load() || !n.peer.Ready() {
-		return nil, fsm.NewError(fsm.CodeConflict, "", "the gateway is starting or stopping")
+		return rpc.None{}, fsm.NewError(fsm.CodeConflict, "", "the gateway is starting or stopping")
 	}
-	return nil, nil
+	return rpc.None{}, nil
 }
 
 // awaitVoters returns when the quorum no longer depends on this gateway, or at the limit. Voters that stop too count as
@@ -74,11 +74,9 @@ func (q quorumWait) countVoters(ctx context.Context) (voters, staying int) {
 	if !isVoter[q.peer.ID()] {
 		return 0, 0
 	}
-	ctx, cancel := context.WithTimeout(ctx, quorumAskTimeout)
-	defer cancel()
-	for _, r := range q.peer.AskAll(ctx, callStaying, nil) {
+	for _, r := range stayingCall.Broadcast(ctx, q.peer, rpc.None{}) {
 		stays := r.Err == nil || errors.Is(r.Err, fsm.ErrUnsupported) // an earlier release runs, at least
-		if stays && isVoter[r.ID] && r.ID != q.peer.ID() {
+		if stays && isVoter[r.Gateway] && r.Gateway != q.peer.ID() {
 			staying++
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/node/fleet"
+	"github.com/turnout-mqtt/turnout/node/internal/locator"
 	"github.com/turnout-mqtt/turnout/node/upstream"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 	"github.com/turnout-mqtt/turnout/proxy/route"
@@ -20,7 +20,7 @@ import (
 type storedSessions struct {
 	commander *upstream.Commander
 	tables    *fsm.Tables
-	fleet     *fleet.Fleet
+	locator   *locator.Locator
 	key       fsm.DeviceKey // set by ForDevice
 }
 
@@ -51,9 +51,9 @@ func (s storedSessions) deleteIfOwn(ctx context.Context, c *fsm.Cluster, key fsm
 	if len(id) >= fsm.MaxKeyBytes && id != string(key) {
 		return false, errors.New("the client identifier is so long that gateways keep only its beginning")
 	}
-	// The list of sessions includes other tenants, and replaces bytes that are not UTF-8. Locate does neither.
-	own, _ := s.fleet.Locate(ctx, key)
-	if !slices.ContainsFunc(own, func(at fleet.Location) bool { return at.ClientID == id }) {
+	// The list of sessions includes other tenants, and replaces bytes that are not UTF-8. The locator does neither.
+	own := s.locator.Find(ctx, key).At
+	if !slices.ContainsFunc(own, func(at locator.Location) bool { return at.ClientID == id }) {
 		return false, errors.New("the device is not connected to its new cluster with exactly this client identifier")
 	}
 	broker := s.commander.SessionDeleter(c)

@@ -3,13 +3,14 @@ package node
 import (
 	"context"
 	"errors"
+	"maps"
 	"net"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/node/locate"
+	"github.com/turnout-mqtt/turnout/node/fleet"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/transit"
 	"github.com/turnout-mqtt/turnout/proxy"
 	"github.com/turnout-mqtt/turnout/proxy/session"
@@ -18,18 +19,20 @@ import (
 // gossipGrace is how long a gateway can be silent before gossip may give it up.
 const gossipGrace = 2 * time.Second
 
-// connectTransit names the parts whose state outlives an upgrade. The directory reports to the webhook, so it ends
+// buildTransit names the parts whose state outlives an upgrade. The directory reports to the webhook, so it ends
 // first. The ledger may take longest.
-func (n *Node) connectTransit(keeper transit.Part) {
+func (n *Node) buildTransit(_ Options, mux rpc.Mux) error {
+	maps.Copy(mux, fleet.ServeUpgrades(n))
+	mux[transit.LeaseCall] = n.transit.Answer
 	n.resumed = make(chan struct{}, 1)
 	t := &n.transit
-	t.Parts = []transit.Part{n.directory, n.webhook, keeper, n.fleet, n.ledger, n.fence}
+	t.Parts = []transit.Part{n.directory, n.webhook, n.keeper, n.fleet, n.ledger, n.fence}
 	t.Announce, t.Yield, t.Logger = n.announceHandOver, n.disconnectApplications, n.log.With("part", "upgrade")
-	n.fleet.TellUpgrades(t.Excuses)
 	sessions := n.gateway.SessionTable()
 	sessions.NoteAdopted = func(s *session.Session) { n.router.Strays.NoteSession(s); n.directory.NoteAdopted(s) }
 	sessions.NoteInherited = func(s *session.Session) { n.fleet.NoteMoved(); n.directory.NoteInherited(s) }
 	sessions.NoteReleased = func(s *session.Session) { n.fleet.NoteMoved(); n.directory.NoteReleased(s) }
+	return nil
 }
 
 // suspendParts begins a hand-over in the old process, while its peer is still open. It owns conn from now on.
@@ -76,17 +79,14 @@ func (n *Node) awaitParts(ctx context.Context) error { return n.transit.Await(ct
 // announceHandOver renews this gateway's lease. A release without leases gets a farewell instead, but as late as
 // possible: it then overlooks a real crash for a minute.
 func (n *Node) announceHandOver(ctx context.Context, away time.Duration) {
-	var told sync.WaitGroup
-	defer told.Wait()
-	self := n.peer.ID()
-	for _, g := range n.tables.Topology().Gateways {
-		told.Go(func() {
-			_, err := n.peer.Ask(ctx, g.ID, transit.LeaseCall, []byte(self))
-			if errors.Is(err, fsm.ErrUnsupported) && away >= gossipGrace {
-				n.fleet.SayFarewellTo(ctx, g.ID, self)
-			}
-		})
-	}
+	self, ids := n.peer.ID(), n.locator.Gateways.Known()
+	rpc.Gather(ctx, ids, len(ids), func(ctx context.Context, id fsm.GatewayID) (rpc.None, error) {
+		_, err := n.peer.Ask(ctx, id, transit.LeaseCall, []byte(self))
+		if errors.Is(err, fsm.ErrUnsupported) && away >= gossipGrace {
+			n.fleet.SayFarewellTo(ctx, id, self)
+		}
+		return rpc.None{}, err
+	})
 }
 
 // disconnectApplications sends them to the successor. This process will soon not know where their devices are.
@@ -115,14 +115,4 @@ func (n *Node) repeatTakeovers(ctx context.Context) {
 
 func (n *Node) isAnyGatewayUpgrading() bool {
 	return slices.ContainsFunc(n.tables.Topology().Gateways, func(g fsm.Gateway) bool { return n.transit.Excuses(g.ID) })
-}
-
-// excusingNetwork counts a gateway that is handing over as running, whatever gossip says.
-type excusingNetwork struct {
-	locate.Network
-	leases *transit.Leases
-}
-
-func (n excusingNetwork) Alive(id fsm.GatewayID) bool {
-	return n.Network.Alive(id) || n.leases.Excuses(id)
 }

@@ -2,7 +2,6 @@ package autotls
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -10,15 +9,21 @@ import (
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer"
 )
 
-const (
-	callInvite  = "invite"  // of earlier releases: the request is the time to live, as text
-	callInvites = "invites" // the request is an inviteRequest
-	callMember  = "member"  // does nothing, but is refused like every call of a removed gateway
+var (
+	invitesCall = rpc.Method[inviteRequest, inviteReply]{Name: "invites", Codec: rpc.JSON, Timeout: inviteWait}
+	// oldInviteCall is for earlier releases, which only create invites. The request is the time to live, as text.
+	oldInviteCall = rpc.Method[[]byte, client.Invite]{Name: "invite", Codec: rpc.Bytes, ReplyCodec: rpc.JSON, Timeout: inviteWait}
+	// memberCall does nothing, but is refused like every call of a removed gateway.
+	memberCall = rpc.Method[rpc.None, rpc.None]{Name: "member", Codec: rpc.Bytes, Timeout: memberWait}
+)
 
+const (
+	inviteWait   = 10 * time.Second
 	memberWait   = time.Second
 	historyWait  = 3 * time.Second
 	historyRetry = 2 * time.Second
@@ -38,34 +43,18 @@ type inviteReply struct {
 	Index   uint64                `json:"index"` // of the authority's tables, after it wrote the history
 }
 
-// Calls returns the handlers for the calls of other gateways.
-func (s *Service) Calls() map[string]peer.Call {
-	return map[string]peer.Call{
-		callMember: func(context.Context, []byte) ([]byte, error) { return nil, nil },
-		callInvites: func(ctx context.Context, body []byte) ([]byte, error) {
-			var req inviteRequest
-			if err := json.Unmarshal(body, &req); err != nil {
-				return nil, fmt.Errorf("parse request: %w", err)
-			}
-			reply, err := s.answerRequest(ctx, req)
-			if err != nil {
-				return nil, err
-			}
-			return json.Marshal(reply)
-		},
-		callInvite: func(ctx context.Context, body []byte) ([]byte, error) {
-			ttl, err := time.ParseDuration(string(body))
-			if err != nil {
-				return nil, fmt.Errorf("parse request: %w", err)
-			}
-			by := fsm.Author{Millis: time.Now().UnixMilli()}
-			reply, err := s.answerRequest(ctx, inviteRequest{Action: "create", TTL: ttl, By: by})
-			if err != nil {
-				return nil, err
-			}
-			return json.Marshal(reply.Created)
-		},
-	}
+func (s *Service) serveCalls(mux rpc.Mux) {
+	memberCall.Serve(mux, func(context.Context, rpc.None) (rpc.None, error) { return rpc.None{}, nil })
+	invitesCall.Serve(mux, s.answerRequest)
+	oldInviteCall.Serve(mux, func(ctx context.Context, body []byte) (client.Invite, error) {
+		ttl, err := time.ParseDuration(string(body))
+		if err != nil {
+			return client.Invite{}, fmt.Errorf("parse request: %w", err)
+		}
+		by := fsm.Author{Millis: time.Now().UnixMilli()}
+		reply, err := s.answerRequest(ctx, inviteRequest{Action: "create", TTL: ttl, By: by})
+		return reply.Created, err
+	})
 }
 
 // CreateInvite implements api.Inviter.
@@ -128,18 +117,9 @@ func (s *Service) askAuthority(ctx context.Context, req inviteRequest) (out invi
 }
 
 func (s *Service) askGateway(ctx context.Context, id fsm.GatewayID, req inviteRequest) (reply inviteReply, err error) {
-	body, err := json.Marshal(req)
-	if err != nil {
-		return reply, fmt.Errorf("encode request: %w", err)
-	}
-	var into any = &reply
-	body, err = s.peer.Ask(ctx, id, callInvites, body)
+	reply, err = invitesCall.Ask(ctx, s.peer, id, req)
 	if errors.Is(err, fsm.ErrUnsupported) && req.Action == "create" {
-		into = &reply.Created
-		body, err = s.peer.Ask(ctx, id, callInvite, []byte(req.TTL.String()))
-	}
-	if err == nil {
-		err = json.Unmarshal(body, into)
+		reply.Created, err = oldInviteCall.Ask(ctx, s.peer, id, []byte(req.TTL.String()))
 	}
 	return reply, err
 }
@@ -226,9 +206,7 @@ func (s *Service) checkIssuer() error {
 	if s.peer.Status().State == peer.StateRemoved {
 		return errRemoved
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), memberWait)
-	defer cancel()
-	for _, r := range s.peer.AskAll(ctx, callMember, nil) {
+	for _, r := range memberCall.Broadcast(context.Background(), s.peer, rpc.None{}) {
 		if errors.Is(r.Err, fsm.ErrRemoved) {
 			return errRemoved
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/invite"
 	"github.com/turnout-mqtt/turnout/node/peer"
@@ -31,8 +32,9 @@ type Service struct {
 }
 
 // NewService opens the authority if this gateway has its key, and serves it on the peer port.
-func NewService(setup Setup, tables *fsm.Tables, p *peer.Resumable, log *slog.Logger) *Service {
+func NewService(setup Setup, tables *fsm.Tables, p *peer.Resumable, mux rpc.Mux, log *slog.Logger) *Service {
 	s := &Service{name: *setup.Name, tables: tables, peer: p, log: log}
+	s.serveCalls(mux)
 	dir := invite.DirIn(setup.DataDir)
 	if setup.Peer.TLS != dir.Files() {
 		return s
