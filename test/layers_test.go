@@ -37,7 +37,7 @@ var rooms = map[string]room{
 	"node/peer/gossip":   {[]string{"fsm", "node/peer/liblog", "node/peer/wire"}, "gossip shows who is up; what follows from it is decided elsewhere"},
 	"node/peer/wire":     {nil, "ground floor: the encoding between gateways"},
 	"node/peer/liblog":   {nil, "ground floor: the logs of libraries"},
-	"node/upstream":      {[]string{"proxy/application/packet", "node/signedhttp", "fsm", "node/upstream/driver", "proxy/mqtt", "node/upstream/emqx", "node/upstream/emqx4", "node/upstream/rabbitmq", "node/upstream/vernemq", "node/upstream/dns", "proxy/cause", "proxy/dial"}, "the management side of brokers knows no gateway internals, only how to dial and the words for failed connections"},
+	"node/upstream":      {[]string{"fsm", "node/internal/channel", "node/internal/drivers", "node/upstream/driver", "proxy/mqtt", "proxy/cause", "proxy/dial"}, "discovery knows no gateway internals, only how to dial and the words for failed connections"},
 	"proxy/websocket":    {[]string{"proxy/event", "proxy/mqtt"}, "frames stand on connections and end where packets do; who may connect is decided elsewhere"},
 	"proxy/proxyheader":  {nil, "ground floor: the PROXY protocol, whoever may send it"},
 	"proxy/listenertls":  {[]string{"proxy/textfile"}, "certificates and revocation lists for any kind of listener"},
@@ -96,6 +96,9 @@ var rooms = map[string]room{
 
 	"node/upstream/internal/census": {[]string{"fsm", "node/upstream/driver"}, "it counts clients, and knows no product"},
 
+	"node/internal/channel": {[]string{"fsm", "node/internal/drivers", "node/signedhttp", "node/upstream/driver", "proxy/application/packet", "proxy/cause", "proxy/dial", "proxy/mqtt"}, "it sends a command where it is told to, and searches for no device"},
+	"node/internal/drivers": {[]string{"fsm", "node/upstream/dns", "node/upstream/driver", "node/upstream/emqx", "node/upstream/emqx4", "node/upstream/rabbitmq", "node/upstream/vernemq"}, "the only place that knows all broker products"},
+
 	"node/upstream/driver": {[]string{"fsm", "proxy/cause", "proxy/dial", "proxy/textfile"}, "what all broker products share; it knows none of them"},
 	"node/upstream/emqx":   {[]string{"fsm", "node/upstream/driver", "node/upstream/internal/census"}, "one product's API; polling and commands are the same for all"},
 
@@ -108,6 +111,7 @@ var rooms = map[string]room{
 	"node/command": {[]string{"node/transit", "node/ledger", "api", "api/client", "fsm", "node/upstream", "proxy/route", "node/internal/rpc", "node/internal/locator"}, "it decides whether and where a command is sent; upstream knows how"},
 
 	"test/harness/tables": {[]string{"fsm"}, "replicated tables without Raft, for the tests of packages that read them"},
+	"test/harness/stub":   {[]string{"fsm"}, "servers that speak as the spec of a cluster says, for the tests of discovery and channels"},
 	"test/harness/await":  {nil, "how tests wait, whatever for"},
 
 	"node/internal/legacy":          {[]string{"fsm", "node/directory", "proxy", "proxy/connlog"}, "it goes away with feature level 5, so the webhook and the fleet are behind interfaces"},
@@ -154,8 +158,8 @@ var owners = map[string]struct {
 	"github.com/mochi-mqtt/server/v2":                         {[]string{"test/harness"}, "no embedded broker in the product"},
 	"github.com/chromedp":                                     {nil, "the browser is for test files"},
 	"github.com/anishathalye/porcupine":                       {[]string{"test/linear"}, "a checker of histories is for tests"},
-	"github.com/eclipse/paho.golang":                          {[]string{"proxy/application/packet", "node/upstream", "test/harness"}, "the gateway is no MQTT client but on the command channel and for applications"},
-	"github.com/eclipse/paho.mqtt.golang":                     {[]string{"node/upstream", "test/harness"}, "the gateway is no MQTT client but on the command channel"},
+	"github.com/eclipse/paho.golang":                          {[]string{"proxy/application/packet", "node/internal/channel", "test/harness"}, "the gateway is no MQTT client but on the command channel and for applications"},
+	"github.com/eclipse/paho.mqtt.golang":                     {[]string{"node/internal/channel", "test/harness"}, "the gateway is no MQTT client but on the command channel"},
 	"k8s.io":                                                  {nil, "the types of Kubernetes are for the tests of deploy/, never linked into the product"},
 	"sigs.k8s.io":                                             {nil, "as k8s.io"},
 	"testing":                                                 {nil, "what is not a test file must not link the test framework"},

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
-	"github.com/turnout-mqtt/turnout/test/harness"
 )
 
 // The other URLs are asked only when a stored node is missing, and the failure of one of them does not matter.
@@ -16,7 +16,7 @@ func TestOtherURLsAreAsked(t *testing.T) {
 	third.answer(503, "")
 	h := driver.NewHTTPClient(loopback(t))
 	t.Cleanup(h.Close)
-	d := newDriver(emqxSpec(left.url, second.url, "http://"+refusing(t), third.url), h)
+	d := newDriver(emqxSpec(left.url, second.url, "http://"+refusing(), third.url), h)
 	ask := func(names string) string {
 		t.Helper()
 		members, err := d.Members(t.Context(), stored(fsm.DriverEMQX, names).Nodes)
@@ -44,50 +44,34 @@ func TestOtherURLsAreAsked(t *testing.T) {
 // When a node has left its cluster but is the first to be asked, the alarm names it and not the nodes that stayed. It does not wait for
 // RemoveAfter polls.
 func TestNodeThatLeft(t *testing.T) {
-	c, err := harness.NewCluster(harness.ClusterOptions{Name: "west", Nodes: 3})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = c.Close() })
-	if err := c.Start(); err != nil {
-		t.Fatal(err)
-	}
-	var names, urls []string
-	var first *harness.ManagementAPI
-	for _, n := range c.Nodes() {
-		a, err := harness.NewManagementAPI(harness.ManagementAPIOptions{Cluster: c, Node: n.Name(), Key: "key", Secret: "s3cret"})
-		if err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		names := []string{"e@a", "e@b", "e@c"}
+		const joined = "e@a/running e@b/running e@c/running"
+		apis := []*api{newAPI(t, joined), newAPI(t, joined), newAPI(t, joined)}
+		spec := pollSpec(apis[0].url, apis[1].url, apis[2].url)
+		spec.RemoveAfter, spec.Addresses = 1000, map[fsm.NodeName]string{}
+		for _, name := range names {
+			spec.Addresses[fsm.NodeName(name)] = node(t, "\x20\x02\x00\x00", nil)
 		}
-		t.Cleanup(func() { _ = a.Close() })
-		if err := a.Start(); err != nil {
-			t.Fatal(err)
+		l := newFakeLog()
+		m, _ := lead(t, l, newTestMetrics())
+		l.put(t, "west", spec)
+		all := fmt.Sprintf("%s/up %s/up %s/up", names[0], names[1], names[2])
+		waitFor(t, "members", func() bool { return l.nodes("west") == all })
+		apis[0].list("e@a/running")
+		apis[1].list("e@b/running e@c/running")
+		apis[2].list("e@b/running e@c/running")
+		waitFor(t, "alarm", func() bool { return len(m.Status()["west"].Alarms) > 0 })
+		if s := m.Status()["west"].Alarms; len(s) != 1 || s[0].Kind != AlarmUnlisted || s[0].Node != fsm.NodeName(names[0]) {
+			t.Errorf("got alarms %+v", s)
 		}
-		if first == nil {
-			first = a
+		if got, want := l.nodes("west"), fmt.Sprintf("%s/suspect %s/up %s/up", names[0], names[1], names[2]); got != want {
+			t.Errorf("got %s, want %s", got, want)
 		}
-		names, urls = append(names, n.Name()), append(urls, a.URL())
-	}
-	t.Setenv("TURNOUT_TEST_KEY", "key:s3cret")
-	spec := pollSpec(urls...)
-	spec.RemoveAfter, spec.Credential, spec.Addresses = 1000, "env:TURNOUT_TEST_KEY", map[fsm.NodeName]string{}
-	for name, address := range c.Overrides() {
-		spec.Addresses[fsm.NodeName(name)] = address
-	}
-	l := newFakeLog()
-	m, _ := lead(t, l, newTestMetrics())
-	l.put(t, "west", spec)
-	all := fmt.Sprintf("%s/up %s/up %s/up", names[0], names[1], names[2])
-	waitFor(t, "members", func() bool { return l.nodes("west") == all })
-	first.Leave(names[0], true)
-	waitFor(t, "alarm", func() bool { return len(m.Status()["west"].Alarms) > 0 })
-	if s := m.Status()["west"].Alarms; len(s) != 1 || s[0].Kind != AlarmUnlisted || s[0].Node != fsm.NodeName(names[0]) {
-		t.Errorf("got alarms %+v", s)
-	}
-	if got, want := l.nodes("west"), fmt.Sprintf("%s/suspect %s/up %s/up", names[0], names[1], names[2]); got != want {
-		t.Errorf("got %s, want %s", got, want)
-	}
-	waitFor(t, "the trouble in the tables", func() bool { return l.tables.Topology().Cluster("west").Trouble == "unlisted "+names[0] })
-	first.Leave(names[0], false)
-	waitFor(t, "its return", func() bool { return l.nodes("west") == all && len(m.Status()["west"].Alarms) == 0 })
+		waitFor(t, "the trouble in the tables", func() bool { return l.tables.Topology().Cluster("west").Trouble == "unlisted "+names[0] })
+		for _, a := range apis {
+			a.list(joined)
+		}
+		waitFor(t, "its return", func() bool { return l.nodes("west") == all && len(m.Status()["west"].Alarms) == 0 })
+	})
 }

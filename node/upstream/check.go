@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/channel"
+	"github.com/turnout-mqtt/turnout/node/internal/drivers"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 	"github.com/turnout-mqtt/turnout/proxy/dial"
 )
@@ -42,7 +44,7 @@ type checkLimits struct {
 // Checker tests the spec of a cluster from this gateway before it is stored.
 type Checker struct {
 	guard   *driver.Guard
-	drivers driverTable
+	drivers drivers.Table
 	slots   chan struct{}
 	limits  checkLimits
 }
@@ -50,7 +52,7 @@ type Checker struct {
 // NewChecker returns a checker that connects through the guard.
 func NewChecker(g *driver.Guard) *Checker {
 	limits := checkLimits{all: 4 * time.Second, first: 2 * time.Second, second: time.Second}
-	return &Checker{guard: g, drivers: builtinDrivers(), slots: make(chan struct{}, maxChecks), limits: limits}
+	return &Checker{guard: g, drivers: drivers.Builtin(), slots: make(chan struct{}, maxChecks), limits: limits}
 }
 
 // Check reads the files and variables that the spec refers to, asks the management URLs, and sends a CONNECT to the nodes. It returns within
@@ -67,7 +69,7 @@ func (c *Checker) Check(ctx context.Context, spec fsm.ClusterSpec) []Finding {
 	found := checkReferences(&spec)
 	var nodes []driver.Member
 	if spec.Driver == fsm.DriverStatic {
-		nodes, _ = staticDriver{spec}.Members(ctx, nil)
+		nodes, _ = c.drivers.NewDriver(spec, nil).Members(ctx, nil)
 	} else if len(found) == 0 { // otherwise the URLs would only say the same again
 		found, nodes = c.checkURLs(ctx, &spec)
 	}
@@ -83,7 +85,7 @@ func checkReferences(spec *fsm.ClusterSpec) (found []Finding) {
 	}
 	_, err := driver.ReadCredential(spec.Credential)
 	refuse("credential", err)
-	checkChannelReferences(&spec.Channel, refuse)
+	channel.CheckReferences(&spec.Channel, refuse)
 	_, err = driver.ReadCA(spec.ManagementCA)
 	refuse("management_ca", err)
 	if spec.TLS != nil {
@@ -135,7 +137,7 @@ func (c *Checker) checkURLs(ctx context.Context, spec *fsm.ClusterSpec) (found [
 
 func (c *Checker) checkURL(ctx context.Context, h *driver.HTTPClient, spec fsm.ClusterSpec, raw string) (Finding, []driver.Member) {
 	spec.ManagementURLs = []string{raw}
-	members, err := c.drivers.newDriver(spec, h).Members(ctx, nil)
+	members, err := c.drivers.NewDriver(spec, h).Members(ctx, nil)
 	if err == nil {
 		return Finding{}, members
 	}

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -63,8 +62,7 @@ func staticSpec(address string) fsm.ClusterSpec {
 
 func TestCheckNodes(t *testing.T) {
 	t.Parallel()
-	server := httptest.NewTLSServer(nil) // for its certificate
-	t.Cleanup(server.Close)
+	server := fakeTLS(t, nil) // for its certificate
 	config := &tls.Config{Certificates: server.TLS.Certificates}
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
@@ -89,7 +87,7 @@ func TestCheckNodes(t *testing.T) {
 		"unknown authority":             {demands(trusting, ""), &fsm.UpstreamTLS{}, "", []string{"maybe addresses: authority"}},
 		"another name":                  {demands(trusting, ""), &fsm.UpstreamTLS{CA: trusting.CA, ServerName: "broker"}, "", []string{`maybe addresses: not for "broker"`}},
 		"the CA is missing":             {demands(trusting, ""), &fsm.UpstreamTLS{CA: "file:/does/not/exist"}, "", []string{`wrong tls.ca: "file:/does/not/exist" cannot be read on this gateway`}},
-		"not up yet":                    {refusing(t), nil, "", []string{`maybe addresses: node "n" at 127.0.0.1:`}},
+		"not up yet":                    {refusing(), nil, "", []string{`maybe addresses: node "n" at 127.0.0.1:`}},
 		"no MQTT":                       {closing(t, "HTTP/1.1 400 Bad Request\r\n\r\n"), nil, "", []string{"maybe addresses: does not answer in MQTT"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -105,8 +103,7 @@ func TestCheckURLs(t *testing.T) {
 	t.Setenv("TURNOUT_TEST_KEY", "key:secret")
 	up := node(t, "\x20\x02\x00\x00", nil)
 	good := fake(t, reply(200, `[{"node":"emqx@a","node_status":"running"}]`))
-	secure := httptest.NewTLSServer(http.HandlerFunc(reply(200, `[]`)))
-	t.Cleanup(secure.Close)
+	secure := fakeTLS(t, reply(200, `[]`))
 	refused := fake(t, reply(401, `{"code":"BAD_API_KEY_OR_SECRET"}`))
 	for name, tc := range map[string]struct {
 		urls []string
@@ -117,7 +114,7 @@ func TestCheckURLs(t *testing.T) {
 		"401 at one of two": {[]string{refused, good}, []string{"maybe management_urls[0]: not accepted (401)"}},
 		"no such path":      {[]string{fake(t, reply(404, ""))}, []string{"wrong management_urls[0]: 404"}},
 		"server error":      {[]string{fake(t, reply(503, ""))}, []string{"maybe management_urls[0]: 5xx"}},
-		"not up yet":        {[]string{"http://" + refusing(t)}, []string{"maybe management_urls[0]: connection refused"}},
+		"not up yet":        {[]string{"http://" + refusing()}, []string{"maybe management_urls[0]: connection refused"}},
 		"http for https":    {[]string{strings.Replace(secure.URL, "https:", "http:", 1)}, []string{"wrong management_urls[0]: write https://"}},
 		"https for http":    {[]string{strings.Replace(good, "http:", "https:", 1)}, []string{"wrong management_urls[0]: does not use TLS"}},
 		"unknown authority": {[]string{secure.URL}, []string{"maybe management_urls[0]: unknown authority"}},
@@ -137,10 +134,7 @@ func TestCheckURLs(t *testing.T) {
 // TestCheckKeepsToTheGuard checks a cluster on loopback, which is not allowed by default. Devices may use such nodes all the same.
 func TestCheckKeepsToTheGuard(t *testing.T) {
 	t.Parallel()
-	g, err := driver.NewGuard(driver.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	g := newGuard(t)
 	connected := make(chan []byte, 1)
 	finds(t, patientChecker(g).Check(t.Context(), staticSpec(node(t, "\x20\x02\x00\x00", connected))), "maybe addresses: not tested, because upstream.allow")
 	finds(t, patientChecker(g).Check(t.Context(), emqxSpec(fake(t, func(http.ResponseWriter, *http.Request) { t.Error("was asked") }))), "wrong management_urls[0]: upstream.allow")

@@ -1,5 +1,4 @@
-// Package upstream is the broker clusters' management side: it finds the members of every broker cluster and hands
-// commands for devices to the cluster's channel.
+// Package upstream finds the members of every broker cluster, and checks the settings of a cluster before they are stored.
 //
 // Discovery is a duty of the Raft leader: [Manager.Run] keeps one poll loop for each cluster of the tables. A poll gathers
 // (the answer of a [driver.Driver], how often in a row each member was missing, whether a missing one still answers MQTT), plans
@@ -7,10 +6,7 @@
 // of the list that the plan was made from. A poll that fails or names nobody changes nothing. Absence makes a member
 // suspect; only absence over many polls together with minutes of silence on its MQTT port removes it, and never many at once.
 //
-// Commands go the other way, on every gateway: [Commander.Publish] fills the channel's topic template, hands the payload
-// to the broker's publish API, an MQTT connection or the operator's service, and says truthfully what is known afterwards.
-//
-// What differs between broker products is behind package driver. drivers.go has the table of drivers.
+// What differs between broker products is behind package driver. Package drivers has the table of products.
 //
 // Every connection is dialed through a [driver.Guard], which looks at the resolved address at the moment of dialing. Answers are
 // bounded in size and time, redirects and proxy settings of the environment are not followed. Errors carry a [driver.Class] and words

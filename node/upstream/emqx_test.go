@@ -3,11 +3,12 @@ package upstream
 import (
 	"context"
 	"net/http"
-	"net/http/httptest"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -24,24 +25,7 @@ const nodes5 = `[
  {"node":"emqx@repl-0.iot.svc.cluster.local","node_status":"running","role":"replicant","something_new":{"a":[1]}},
  {"node":"emqx@emqx-1.iot.svc.cluster.local","node_status":"stopped","role":"core"}]`
 
-// fake returns the URL of a server that is closed with the test.
-func fake(t *testing.T, h http.HandlerFunc) string {
-	t.Helper()
-	s := httptest.NewServer(h)
-	t.Cleanup(s.Close)
-	return s.URL
-}
-
-func reply(status int, body string) http.HandlerFunc {
-	return func(w http.ResponseWriter, _ *http.Request) {
-		w.WriteHeader(status)
-		_, _ = w.Write([]byte(body))
-	}
-}
-
 func TestEMQXMembers(t *testing.T) {
-	hang := make(chan struct{})
-	defer close(hang)
 	good := fake(t, func(w http.ResponseWriter, r *http.Request) {
 		key, secret, _ := r.BasicAuth()
 		if r.Method != http.MethodGet || r.URL.Path != "/api/v5/nodes" || r.Header.Get("Accept") != "application/json" || key != "key" || secret != "s3cret" {
@@ -74,8 +58,9 @@ func TestEMQXMembers(t *testing.T) {
 		w.Header().Set("Content-Length", "1000")
 		_, _ = w.Write([]byte("[{"))
 	})
-	hanging := fake(t, func(http.ResponseWriter, *http.Request) { <-hang })
-	gone := "http://" + refusing(t)
+	metadata := newServer(t, network.Listen("tcp", netip.MustParseAddrPort("169.254.169.254:80")), reply(200, nodes5))
+	metadata.Start()
+	gone := "http://" + refusing()
 
 	key := filepath.Join(t.TempDir(), "key")
 	if err := os.WriteFile(key, []byte("key:s3cret\n"), 0o600); err != nil {
@@ -131,10 +116,18 @@ func TestEMQXMembers(t *testing.T) {
 			}
 		})
 	}
-	t.Run("hanging", func(t *testing.T) {
+}
+
+// If the caller's time ends while the first URL hangs, the poll fails.
+func TestEMQXMembersHanging(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hanging := fake(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+		h := driver.NewHTTPClient(loopback(t))
+		t.Cleanup(h.Close)
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
-		if _, err := newDriver(emqxSpec(hanging, good), h).Members(ctx, nil); driver.ClassOf(err) != driver.ClassUnreachable {
+		_, err := newDriver(emqxSpec(hanging, fake(t, reply(200, nodes5))), h).Members(ctx, nil)
+		if driver.ClassOf(err) != driver.ClassUnreachable {
 			t.Fatalf("got %v", err)
 		}
 	})
@@ -149,7 +142,7 @@ func TestStaticMembers(t *testing.T) {
 	if diff := cmp.Diff(want, got); err != nil || diff != "" {
 		t.Fatalf("%v, (-want +got):\n%s", err, diff)
 	}
-	if _, err := (staticDriver{}).Members(t.Context(), nil); driver.ClassOf(err) != driver.ClassBadAnswer {
+	if _, err := newDriver(fsm.ClusterSpec{Driver: fsm.DriverStatic}, nil).Members(t.Context(), nil); driver.ClassOf(err) != driver.ClassBadAnswer {
 		t.Fatalf("empty table: got %v", err)
 	}
 }

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 )
@@ -122,7 +121,7 @@ func (a *api) more(t *testing.T, n int64) {
 	waitFor(t, "polls", func() bool { return a.polls.Load() >= want })
 }
 
-// lead runs a manager whose seconds are 10 ms until the test ends or stop is called.
+// lead runs a manager until the test ends or stop is called.
 func lead(t *testing.T, l *fakeLog, m *Metrics) (manager *Manager, stop func()) {
 	return leadLogging(t, l, m, quiet())
 }
@@ -130,7 +129,6 @@ func lead(t *testing.T, l *fakeLog, m *Metrics) (manager *Manager, stop func()) 
 func leadLogging(t *testing.T, l *fakeLog, metrics *Metrics, log *slog.Logger) (*Manager, func()) {
 	t.Helper()
 	m := NewManager(Options{Tables: l.tables, Proposer: l, Guard: loopback(t), Logger: log, Metrics: metrics, Now: time.Now})
-	m.second = 10 * time.Millisecond
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- m.Run(ctx) }()
@@ -166,38 +164,4 @@ func (s *syncBuffer) String() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.b.String()
-}
-
-// gauge returns the first value of a metric with a label, -1 when there is none.
-func gauge(t *testing.T, reg *prometheus.Registry, name, label, value string) float64 {
-	t.Helper()
-	families, err := reg.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, f := range families {
-		for _, m := range f.GetMetric() {
-			for _, p := range m.GetLabel() {
-				if f.GetName() == name && p.GetName() == label && p.GetValue() == value {
-					return m.GetGauge().GetValue() + m.GetCounter().GetValue()
-				}
-			}
-		}
-	}
-	return -1
-}
-
-// has reports whether any metric carries the label.
-func has(t *testing.T, reg *prometheus.Registry, label, value string) bool {
-	t.Helper()
-	families, err := reg.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, f := range families {
-		if gauge(t, reg, f.GetName(), label, value) != -1 {
-			return true
-		}
-	}
-	return false
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
@@ -57,7 +58,7 @@ func TestDriversListClients(t *testing.T) {
 				{"name":"mqtt-subscription-bqos0"},{"name":"mqtt-subscription-bqos1","node":"n2"}]}`,
 		},
 	} {
-		spec := emqxSpec("http://"+refusing(t), servePages(t, pages))
+		spec := emqxSpec("http://"+refusing(), servePages(t, pages))
 		spec.Driver, _, _ = strings.Cut(name, " ")
 		lister, got := newDriver(spec, h).(driver.ClientLister), ""
 		for cursor, more := "", true; more; more = cursor != "" {
@@ -85,34 +86,36 @@ func TestDriversListClients(t *testing.T) {
 }
 
 func TestRabbitMQNodesOnOneHost(t *testing.T) {
-	const nodes = `[{"name":"a@localhost","running":%t},{"name":"b@localhost","running":true}]`
-	second := servePages(t, map[string]string{"/api/nodes": fmt.Sprintf(nodes, false), "/api/overview": `{"listeners":[]}`})
-	first := newAPI(t, "")
-	first.h.Store(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/api/nodes" {
-			fmt.Fprintf(w, nodes, true)
-			return
-		}
-		fmt.Fprintf(w, `{"listeners":[{"node":"a@localhost","protocol":"mqtt","ip_address":"::","port":1884},
+	synctest.Test(t, func(t *testing.T) {
+		const nodes = `[{"name":"a@localhost","running":%t},{"name":"b@localhost","running":true}]`
+		second := servePages(t, map[string]string{"/api/nodes": fmt.Sprintf(nodes, false), "/api/overview": `{"listeners":[]}`})
+		first := newAPI(t, "")
+		first.h.Store(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/api/nodes" {
+				fmt.Fprintf(w, nodes, true)
+				return
+			}
+			fmt.Fprintf(w, `{"listeners":[{"node":"a@localhost","protocol":"mqtt","ip_address":"::","port":1884},
 			{"node":"b@localhost","protocol":"mqtt","port":1885},{"node":"b@localhost","protocol":"http","port":%s}]}`,
-			strings.TrimPrefix(second, "http://127.0.0.1:"))
-	}))
-	l, spec := newFakeLog(), pollSpec(first.url+"/api/")
-	spec.Driver = fsm.DriverRabbitMQ
-	lead(t, l, newTestMetrics())
-	l.put(t, "west", spec)
-	waitFor(t, "members", func() bool { return l.nodes("west") == "a@localhost/up b@localhost/up" })
-	first.answer(503, "")
-	waitFor(t, "the second node's answer", func() bool { return l.nodes("west") == "a@localhost/down b@localhost/up" })
-	n := l.tables.Topology().Cluster("west").Nodes
-	if n[0].Address != "127.0.0.1:1884" || n[1].Address != "127.0.0.1:1885" {
-		t.Errorf("%+v", n)
-	}
+				strings.TrimPrefix(second, "http://127.0.0.1:"))
+		}))
+		l, spec := newFakeLog(), pollSpec(first.url+"/api/")
+		spec.Driver = fsm.DriverRabbitMQ
+		lead(t, l, newTestMetrics())
+		l.put(t, "west", spec)
+		waitFor(t, "members", func() bool { return l.nodes("west") == "a@localhost/up b@localhost/up" })
+		first.answer(503, "")
+		waitFor(t, "the second node's answer", func() bool { return l.nodes("west") == "a@localhost/down b@localhost/up" })
+		n := l.tables.Topology().Cluster("west").Nodes
+		if n[0].Address != "127.0.0.1:1884" || n[1].Address != "127.0.0.1:1885" {
+			t.Errorf("%+v", n)
+		}
+	})
 }
 
 // The configured URL may be an alias of the node that left, and a firewall may hide the others.
 func TestOrderOfManagementURLs(t *testing.T) {
-	_, port, _ := strings.Cut(refusing(t), ":")
+	_, port, _ := strings.Cut(refusing(), ":")
 	alias, node := "http://lb.test:"+port+"/x", "http://127.0.0.1:"+port+"/x"
 	c := stored(fsm.DriverEMQX, "127.0.0.1/up b/down")
 	c.Spec.ManagementURLs = []string{alias}

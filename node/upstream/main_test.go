@@ -1,51 +1,55 @@
 package upstream
 
 import (
-	"fmt"
+	"context"
 	"log/slog"
-	"syscall"
+	"net"
+	"net/http"
+	"net/http/httptest"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/drivers"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 	"github.com/turnout-mqtt/turnout/test/harness/await"
+	"github.com/turnout-mqtt/turnout/test/harness/stub"
 )
 
 // TestMain fails when a goroutine is left, after it was waited for: on a busy machine the last ones end late.
 func TestMain(m *testing.M) {
+	// Go's resolver makes a channel at its first use. That channel must not belong to the clock of one test.
+	resolver := net.Resolver{PreferGo: true, Dial: new(stub.Network).DialContext}
+	_, _ = resolver.LookupHost(context.Background(), "mqtt.test.")
 	await.Exit(m.Run())
 }
 
-var waitFor = await.True // waits for a condition
+// network has all servers of these tests. Their ports differ, so the tests do not meet.
+var network stub.Network
 
-// loopback returns a guard that lets tests reach their own servers.
-func loopback(t *testing.T) *driver.Guard {
+// waitFor advances the simulated clock until a condition holds. It gives up long before a poll that is an hour away.
+func waitFor(t *testing.T, what string, holds func() bool) {
 	t.Helper()
-	g, err := driver.NewGuard(driver.Config{Allow: []string{"127.0.0.0/8", "::1/128"}})
-	if err != nil {
-		t.Fatal(err)
+	for end := time.Now().Add(10 * time.Minute); !holds(); after(100 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("%s: not seen", what)
+		}
 	}
-	return g
 }
 
-// refusing returns an address of this test that refuses connections: its port is bound, but nobody listens.
-func refusing(t *testing.T) string {
+// loopback returns a guard that lets tests reach their own servers.
+func loopback(t *testing.T) *driver.Guard { return newGuard(t, "127.0.0.0/8", "::1/128") }
+
+func newGuard(t *testing.T, allow ...string) *driver.Guard {
 	t.Helper()
-	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
+	g, err := driver.NewGuard(driver.Config{Allow: allow})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = syscall.Close(fd) })
-	if err := syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}); err != nil {
-		t.Fatal(err)
-	}
-	bound, err := syscall.Getsockname(fd)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return fmt.Sprintf("127.0.0.1:%d", bound.(*syscall.SockaddrInet4).Port)
+	g.Dial = network.DialContext
+	return g
 }
 
 func quiet() *slog.Logger { return slog.New(slog.DiscardHandler) }
@@ -58,4 +62,41 @@ func emqxSpec(urls ...string) fsm.ClusterSpec {
 	return s
 }
 
-var newDriver = builtinDrivers().newDriver
+var newDriver = drivers.Builtin().NewDriver
+
+var (
+	reply = stub.Reply
+	gauge = stub.ReadMetric
+	has   = stub.HasLabel
+)
+
+// serving accepts one connection after the other, each of which serve closes, and returns the address.
+func serving(t *testing.T, serve func(net.Conn)) string { return stub.Serve(t, listen(), serve) }
+
+// closing returns the address of a server that writes and closes.
+func closing(t *testing.T, text string) string { return serving(t, stub.WriteAndClose(text)) }
+
+func listen() net.Listener { return network.Listen("tcp", network.FreeAddress()) }
+
+// refusing returns an address that refuses connections.
+func refusing() string { return network.FreeAddress().String() }
+
+// newServer returns an HTTP server that the caller starts. It is closed with the test.
+func newServer(t *testing.T, l net.Listener, h http.HandlerFunc) *httptest.Server {
+	s := &httptest.Server{Listener: l, Config: &http.Server{Handler: h}}
+	t.Cleanup(s.Close)
+	return s
+}
+
+// fake starts an HTTP server and returns its URL.
+func fake(t *testing.T, h http.HandlerFunc) string {
+	s := newServer(t, listen(), h)
+	s.Start()
+	return s.URL
+}
+
+func fakeTLS(t *testing.T, h http.HandlerFunc) *httptest.Server {
+	s := newServer(t, listen(), h)
+	s.StartTLS()
+	return s
+}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/drivers"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
@@ -30,8 +31,7 @@ type Options struct {
 // Manager is the discovery of broker clusters: the tables' spec of each cluster in, changes of its members out.
 type Manager struct {
 	o       Options
-	drivers driverTable
-	second  time.Duration // length of a second of a spec; tests shorten it
+	drivers drivers.Table
 
 	mu     sync.Mutex // guards status
 	status map[fsm.ClusterName]PollStatus
@@ -48,7 +48,7 @@ type PollStatus struct {
 
 // NewManager returns a manager that does nothing until Run.
 func NewManager(o Options) *Manager {
-	return &Manager{o: o, drivers: builtinDrivers(), second: time.Second, status: map[fsm.ClusterName]PollStatus{}}
+	return &Manager{o: o, drivers: drivers.Builtin(), status: map[fsm.ClusterName]PollStatus{}}
 }
 
 // Status returns the state of every cluster that is polled; empty on a gateway that is not the leader.
@@ -132,7 +132,7 @@ func (m *Manager) start(ctx context.Context, c *fsm.Cluster, h *driver.HTTPClien
 // prepare makes a poll loop without starting it.
 func (m *Manager) prepare(c *fsm.Cluster, h *driver.HTTPClient, cancel context.CancelFunc) *pollLoop {
 	l := &pollLoop{
-		m: m, id: c.ID, name: c.Name, version: c.Version, spec: c.Spec, driver: m.drivers.newDriver(c.Spec, h),
+		m: m, id: c.ID, name: c.Name, version: c.Version, spec: c.Spec, driver: m.drivers.NewDriver(c.Spec, h),
 		log:    m.o.Logger.With("cluster", string(c.Name)),
 		misses: map[fsm.NodeName]uint32{}, silences: newSilences(), cancel: cancel, done: make(chan struct{}),
 	}

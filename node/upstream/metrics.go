@@ -1,20 +1,24 @@
 package upstream
 
 import (
+	"sync"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/channel"
 )
 
-// Metrics of discovery and commands. Labels are names of clusters in the tables and closed sets of words.
+// Metrics of discovery. Labels are names of clusters in the tables and closed sets of words.
 type Metrics struct {
-	polls    *prometheus.CounterVec
-	lastOK   *prometheus.GaugeVec
-	nodes    *prometheus.GaugeVec
-	alarms   *prometheus.GaugeVec
-	held     *prometheus.GaugeVec
-	removed  *prometheus.CounterVec
-	commands *prometheus.CounterVec
+	polls   *prometheus.CounterVec
+	lastOK  *prometheus.GaugeVec
+	nodes   *prometheus.GaugeVec
+	alarms  *prometheus.GaugeVec
+	held    *prometheus.GaugeVec
+	removed *prometheus.CounterVec
+
+	registerCommands func() *channel.Metrics // for NewCommander
 }
 
 // NewMetrics makes the metrics and registers them.
@@ -26,15 +30,16 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 		return prometheus.NewGaugeVec(prometheus.GaugeOpts{Namespace: "turnout", Name: name, Help: help}, labels)
 	}
 	m := &Metrics{
-		polls:    counter("upstream_polls_total", "Polls of broker clusters by result, ok or the class of the failure.", "cluster", "result"),
-		lastOK:   gauge("upstream_last_success_timestamp_seconds", "Time of the last successful poll of a broker cluster.", "cluster"),
-		nodes:    gauge("upstream_nodes", "Members of a broker cluster in the tables by state, as the leader's discovery sees them.", "cluster", "state"),
-		alarms:   gauge("upstream_alarms", "Standing alarms of discovery by kind.", "cluster", "kind"),
-		held:     gauge("upstream_removals_held", "Nodes that are gone and wait for an operator to remove them.", "cluster"),
-		removed:  counter("upstream_removals_total", "Nodes that discovery removed.", "cluster"),
-		commands: counter("commands_total", "Commands to devices by outcome.", "cluster", "kind", "outcome"),
+		polls:   counter("upstream_polls_total", "Polls of broker clusters by result, ok or the class of the failure.", "cluster", "result"),
+		lastOK:  gauge("upstream_last_success_timestamp_seconds", "Time of the last successful poll of a broker cluster.", "cluster"),
+		nodes:   gauge("upstream_nodes", "Members of a broker cluster in the tables by state, as the leader's discovery sees them.", "cluster", "state"),
+		alarms:  gauge("upstream_alarms", "Standing alarms of discovery by kind.", "cluster", "kind"),
+		held:    gauge("upstream_removals_held", "Nodes that are gone and wait for an operator to remove them.", "cluster"),
+		removed: counter("upstream_removals_total", "Nodes that discovery removed.", "cluster"),
+
+		registerCommands: sync.OnceValue(func() *channel.Metrics { return channel.NewMetrics(r) }),
 	}
-	r.MustRegister(m.polls, m.lastOK, m.nodes, m.alarms, m.held, m.removed, m.commands)
+	r.MustRegister(m.polls, m.lastOK, m.nodes, m.alarms, m.held, m.removed)
 	return m
 }
 

@@ -91,7 +91,7 @@ func (l *pollLoop) run(ctx context.Context) {
 // delay is the time to the next poll: the period of the spec, within a tenth so that clusters do not fall into step, doubled for
 // every refusal of the credential in a row, so that no broker takes the gateway for an attacker.
 func (l *pollLoop) delay() time.Duration {
-	d := time.Duration(l.spec.PollSeconds) * l.m.second
+	d := time.Duration(l.spec.PollSeconds) * time.Second
 	for range l.refusals {
 		if d >= maxBackoff {
 			break
@@ -134,7 +134,7 @@ func (l *pollLoop) poll(ctx context.Context) error {
 		return nil // probes that were cut short must not count as silence
 	}
 	l.silences.listed(cluster, members)
-	l.silences.judge(in.Probes, l.m.o.Now(), patience(&l.spec, l.m.second))
+	l.silences.judge(in.Probes, l.m.o.Now(), patience(&l.spec))
 	plan := Plan(in)
 	l.status.LastOK, l.status.Members = l.m.o.Now(), len(members)
 	l.raise(plan.Alarms)

@@ -47,7 +47,7 @@ func (c *Checker) recognizeURL(ctx context.Context, h *driver.HTTPClient, spec f
 	var refusing []product
 	for _, p := range listProducts() {
 		spec.Driver, spec.ManagementURLs = p.driver, []string{raw}
-		switch _, err := c.drivers.newDriver(spec, h).Members(ctx, nil); driver.ClassOf(err) {
+		switch _, err := c.drivers.NewDriver(spec, h).Members(ctx, nil); driver.ClassOf(err) {
 		case "":
 			return p
 		case driver.ClassUnauthorized:

@@ -11,7 +11,7 @@ import (
 // their node. A restart must fit into this time.
 const (
 	minSilentProbes   = 3
-	maxSilence        = 5 * 60 // seconds of a spec
+	maxSilence        = 5 * 60 // seconds
 	silencePerRemoval = 10     // times RemoveAfter polls, for clusters that are polled often
 	replicantPatience = 6      // times as long for a replicant
 )
@@ -75,6 +75,6 @@ func (s *silences) judge(probes map[fsm.NodeName]ProbeResult, now time.Time, pat
 }
 
 // patience is how long a core node must be silent before it is gone: ten times as long as it must be missing, and at most five minutes.
-func patience(spec *fsm.ClusterSpec, second time.Duration) time.Duration {
-	return time.Duration(min(maxSilence, silencePerRemoval*uint64(spec.RemoveAfter)*uint64(spec.PollSeconds))) * second
+func patience(spec *fsm.ClusterSpec) time.Duration {
+	return time.Duration(min(maxSilence, silencePerRemoval*uint64(spec.RemoveAfter)*uint64(spec.PollSeconds))) * time.Second
 }

@@ -195,7 +195,7 @@ func TestPatience(t *testing.T) {
 		poll, after uint32
 		want        time.Duration
 	}{{5, 12, 5 * time.Minute}, {1, 12, 2 * time.Minute}, {1, 2, 20 * time.Second}, {3600, 1000, 5 * time.Minute}} {
-		if got := patience(&fsm.ClusterSpec{PollSeconds: tt.poll, RemoveAfter: tt.after}, time.Second); got != tt.want {
+		if got := patience(&fsm.ClusterSpec{PollSeconds: tt.poll, RemoveAfter: tt.after}); got != tt.want {
 			t.Errorf("%d polls every %d s: got %v, want %v", tt.after, tt.poll, got, tt.want)
 		}
 	}

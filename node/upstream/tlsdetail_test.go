@@ -4,11 +4,13 @@ import (
 	"crypto/tls"
 	"encoding/pem"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
@@ -24,10 +26,8 @@ func TestPrivateManagementCA(t *testing.T) {
 		}
 		w.Write([]byte(`[{"node":"emqx@10.0.0.1","node_status":"running"}]`))
 	})
-	server := httptest.NewTLSServer(nodes)
-	t.Cleanup(server.Close)
-	plain := httptest.NewServer(nodes)
-	t.Cleanup(plain.Close)
+	server := fakeTLS(t, nodes)
+	plain := fake(t, nodes)
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	write := func(text string) {
 		if err := os.WriteFile(ca, []byte(text), 0o600); err != nil {
@@ -50,8 +50,8 @@ func TestPrivateManagementCA(t *testing.T) {
 		{"cut short, so the last good one", good[:100], server.URL, "file:" + ca, ""},
 		{"another name", good, strings.Replace(server.URL, "127.0.0.1", "localhost", 1), "file:" + ca, "unreachable: no TLS connection: the server's certificate is for another host name"},
 		{"no file any more", "", server.URL, "file:" + ca + ".old", "no_credential: \"file:" + ca + ".old\" cannot be read"},
-		{"no TLS there", good, strings.Replace(plain.URL, "http:", "https:", 1), "file:" + ca, "unreachable: no TLS connection: the server does not use TLS on this port"},
-		{"a URL without TLS", good, plain.URL, "file:" + ca, ""},
+		{"no TLS there", good, strings.Replace(plain, "http:", "https:", 1), "file:" + ca, "unreachable: no TLS connection: the server does not use TLS on this port"},
+		{"a URL without TLS", good, plain, "file:" + ca, ""},
 	} {
 		write(tt.pem)
 		if err := ask(tt.url, tt.ref); (err == nil) != (tt.want == "") || err != nil && err.Error() != tt.want {
@@ -61,9 +61,11 @@ func TestPrivateManagementCA(t *testing.T) {
 
 	// The channel uses the same URLs, and so the same authorities.
 	write(good)
-	c, _ := newCommander(t, newFakeLog(), newTestMetrics())
-	x := target(fsm.ChannelEMQX, "")
-	x.Cluster.Spec.ManagementURLs = []string{server.URL}
+	reg := prometheus.NewRegistry()
+	c := NewCommander(CommanderOptions{Guard: loopback(t), Logger: quiet(), Metrics: NewMetrics(reg), Now: time.Now})
+	t.Cleanup(c.Close)
+	x := Target{Key: "meter-1", Cluster: &fsm.Cluster{Name: "west", Spec: emqxSpec(server.URL)}}
+	x.Cluster.Spec.Channel.Kind = fsm.ChannelEMQX
 	if r := c.Send(t.Context(), x, Command{}); r.Outcome != driver.Rejected || !strings.Contains(r.Detail, "unknown authority") {
 		t.Errorf("without the authority: %+v", r)
 	}
@@ -71,14 +73,16 @@ func TestPrivateManagementCA(t *testing.T) {
 	if r := c.Send(t.Context(), x, Command{}); r.Outcome != driver.Dispatched {
 		t.Errorf("with the authority: %+v", r)
 	}
+	if n := gauge(t, reg, "turnout_commands_total", "outcome", "dispatched"); n != 1 {
+		t.Errorf("the released constructor counts %v commands", n)
+	}
 }
 
 // TestRefusedTLS asks a server that wants a client certificate.
 func TestRefusedTLS(t *testing.T) {
-	server := httptest.NewUnstartedServer(http.NotFoundHandler())
+	server := newServer(t, listen(), http.NotFound)
 	server.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert}
 	server.StartTLS()
-	t.Cleanup(server.Close)
 	t.Setenv("TURNOUT_TEST_CA", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
 	h := driver.NewHTTPClient(loopback(t))
 	t.Cleanup(h.Close)

@@ -43,7 +43,7 @@ func NewGuard(c Config) (*Guard, error) {
 		}
 		out = append(out, p.Masked())
 	}
-	return &Guard{allow: out, lookup: net.DefaultResolver.LookupNetIP}, nil
+	return &Guard{Dial: new(net.Dialer).DialContext, allow: out, lookup: net.DefaultResolver.LookupNetIP}, nil
 }
 
 // dialTimeout bounds name resolution and connecting together. It ends just before HTTPTimeout, whose error would not
@@ -65,6 +65,8 @@ var errAllAddresses = errors.New("no address answers")
 // address, or a loopback one, is wrapped in IPv6 (mapped, NAT64 64:ff9b::/96 of RFC 6052, 6to4 2002::/16 of RFC 3056).
 type Guard struct {
 	CAs CACache // for the connections through this guard
+	// Dial connects to an address that the guard has allowed. Tests replace it before the first use.
+	Dial dial.Dialer
 
 	allow  []netip.Prefix
 	lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
@@ -128,7 +130,7 @@ func (g *Guard) DialContext(ctx context.Context, network, address string) (net.C
 	if err != nil {
 		return nil, err
 	}
-	conn, err := dial.Dialer(new(net.Dialer).DialContext).First(ctx, addrs)
+	conn, err := g.Dial.First(ctx, addrs)
 	if err == nil {
 		return conn, nil
 	}
@@ -156,7 +158,7 @@ func (g *Guard) Resolver(ctx context.Context, server string) (*net.Resolver, err
 	}
 	r.PreferGo = true
 	r.Dial = func(ctx context.Context, network, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, network, addrs[0].String())
+		return g.Dial(ctx, network, addrs[0].String())
 	}
 	return r, nil
 }

@@ -1,4 +1,4 @@
-package upstream
+package channel
 
 import (
 	"net/http"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
+	"github.com/turnout-mqtt/turnout/test/harness/tables"
 )
 
 // TestOutcomeIsAboutTheDevice has EMQX take a message for a topic to which others are subscribed, and the device or not.
@@ -63,7 +64,7 @@ func TestOutcomeIsAboutTheDevice(t *testing.T) {
 				t.Errorf("asked for %s", r.URL.EscapedPath())
 			}
 		})
-		c, _ := newCommander(t, newFakeLog(), newTestMetrics())
+		c, _ := newCommander(t, tables.Empty(t), newTestMetrics())
 		x := target(fsm.ChannelEMQX, p.url)
 		x.Parts.ClientID, x.Presence = "../meter", tc.presence
 		r := c.Send(t.Context(), x, Command{Payload: []byte("p")})

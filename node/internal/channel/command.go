@@ -1,11 +1,7 @@
-package upstream
+package channel
 
 import (
-	"context"
-	"log/slog"
 	"strings"
-	"sync"
-	"time"
 	"unicode/utf8"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -42,130 +38,9 @@ type Command struct {
 }
 
 const (
-	maxIDBytes      = 128
-	maxTopicBytes   = 65535 // MQTT 5.0 §1.5.4
-	commandTimeout  = 10 * time.Second
-	maxInFlight     = 256
-	idempotencyTime = 10 * time.Minute
-	idempotencySize = 10_000
+	maxIDBytes    = 128
+	maxTopicBytes = 65535 // MQTT 5.0 §1.5.4
 )
-
-// CommanderOptions are what a Commander needs; all fields are.
-type CommanderOptions struct {
-	Tables *fsm.Tables
-	Guard  *driver.Guard
-	// Gateway tells this gateway's id, which is asked for when the first MQTT connection opens; its first eight characters are part
-	// of the client identifiers.
-	Gateway func() fsm.GatewayID
-	Logger  *slog.Logger
-	Metrics *Metrics
-	Now     func() time.Time
-}
-
-// Commander hands commands for devices to their cluster's channel. It may be used by any number of goroutines.
-type Commander struct {
-	o        CommanderOptions
-	drivers  driverTable
-	http     *driver.HTTPClient
-	mqtt     *mqttPool
-	services channelServices
-	windows  windows
-	avoided  avoidedServers
-
-	ownNodeWait time.Duration
-
-	recent *recentCommands // of Send
-	slots  chan struct{}   // one for each Send on its way
-
-	ctx    context.Context // of the commands on their way and of follow
-	cancel context.CancelFunc
-
-	mu     sync.Mutex // guards closed, and wg.Add against Close
-	closed bool
-	wg     sync.WaitGroup
-}
-
-// NewCommander returns a commander that opens nothing before Open or Send.
-func NewCommander(o CommanderOptions) *Commander {
-	ctx, cancel := context.WithCancel(context.Background())
-	return &Commander{
-		o: o, http: driver.NewHTTPClient(o.Guard), mqtt: newMQTTPool(o), recent: newRecentCommands(o.Now),
-		slots: make(chan struct{}, maxInFlight), ctx: ctx, cancel: cancel, drivers: builtinDrivers(),
-		ownNodeWait: ownNodeWait,
-	}
-}
-
-// Open starts following the tables, so that connections to nodes and clusters that are gone are closed.
-func (c *Commander) Open() { c.spawn(c.follow) }
-
-// Close ends commands on their way, closes every connection and waits for all goroutines. It can be called more than once.
-func (c *Commander) Close() {
-	c.mu.Lock()
-	c.closed = true
-	c.mu.Unlock()
-	c.cancel()
-	c.wg.Wait()
-	c.mqtt.close()
-	c.http.Close()
-	c.services.sweep(&fsm.Topology{})
-}
-
-// beginWork makes Close wait until the caller has called c.wg.Done. It returns false after Close.
-func (c *Commander) beginWork() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.closed {
-		c.wg.Add(1)
-	}
-	return !c.closed
-}
-
-// spawn runs f in a goroutine that Close waits for; false after Close.
-func (c *Commander) spawn(f func()) bool {
-	if !c.beginWork() {
-		return false
-	}
-	go func() {
-		defer c.wg.Done()
-		f()
-	}()
-	return true
-}
-
-// follow closes MQTT connections that nobody needs: idle ones, and those of nodes and clusters that left the tables.
-func (c *Commander) follow() {
-	known := map[fsm.ClusterName]bool{}
-	topo := c.o.Tables.Topology()
-	for {
-		c.mqtt.sweep(topo)
-		c.services.sweep(topo)
-		c.windows.sweep(topo)
-		for name := range known {
-			if topo.Cluster(name) == nil {
-				delete(known, name)
-				c.o.Metrics.commands.DeletePartialMatch(map[string]string{"cluster": string(name)})
-			}
-		}
-		for _, cluster := range topo.Clusters {
-			known[cluster.Name] = true
-		}
-		ctx, cancel := context.WithTimeout(c.ctx, sweepPeriod)
-		next, err := c.o.Tables.WaitTopology(ctx, topo)
-		cancel()
-		if c.ctx.Err() != nil {
-			return
-		}
-		if err == nil {
-			topo = next
-		}
-	}
-}
-
-// SessionDeleter returns the driver of a cluster if it can delete sessions, and otherwise nil.
-func (c *Commander) SessionDeleter(cluster *fsm.Cluster) driver.SessionDeleter {
-	d, _ := c.drivers.newDriver(c.http.SpecOf(cluster), c.http).(driver.SessionDeleter)
-	return d
-}
 
 // prepare checks a command against its channel and fills in the topic; why is empty when all is well.
 func prepare(t Target, cmd Command) (m driver.Message, why string) {

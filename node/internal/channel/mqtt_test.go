@@ -1,4 +1,4 @@
-package upstream
+package channel
 
 import (
 	"bytes"
@@ -22,6 +22,8 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
+	"github.com/turnout-mqtt/turnout/test/harness/stub"
+	"github.com/turnout-mqtt/turnout/test/harness/tables"
 )
 
 // onNode is a target whose channel is the device's own node.
@@ -38,7 +40,7 @@ func TestMQTTChannel(t *testing.T) {
 	if err := b.Subscribe("devices/meter-1/commands", 1, func(_ *mochi.Client, _ packets.Subscription, p packets.Packet) { got <- p }); err != nil {
 		t.Fatal(err)
 	}
-	c, _ := newCommander(t, newFakeLog(), newTestMetrics())
+	c, _ := newCommander(t, tables.Empty(t), newTestMetrics())
 	x := onNode(address)
 	r := c.Send(t.Context(), x, Command{ID: "c-1", Payload: []byte("on"), ExpirySeconds: ptr[uint32](60)})
 	if r.Outcome != driver.Accepted {
@@ -78,7 +80,7 @@ func TestMQTTChannel(t *testing.T) {
 func TestMQTTConcurrent(t *testing.T) {
 	h := &hook{}
 	address, _, _ := startBroker(t, "127.0.0.1:0", h, nil)
-	c, _ := newCommander(t, newFakeLog(), newTestMetrics())
+	c, _ := newCommander(t, tables.Empty(t), newTestMetrics())
 	results := make(chan driver.Result)
 	for range 100 {
 		go func() { results <- c.Send(t.Context(), onNode(address), Command{Payload: []byte("on")}) }()
@@ -99,7 +101,7 @@ func TestMQTTReconnect(t *testing.T) {
 		h := &hook{version: version}
 		// An address of its own: a port of 127.0.0.1 may be given to somebody else before the broker is started again.
 		address, _, stop := startBroker(t, fmt.Sprintf("127.%d.0.1:0", 64+os.Getpid()%128), h, nil)
-		c, _ := newCommander(t, newFakeLog(), newTestMetrics())
+		c, _ := newCommander(t, tables.Empty(t), newTestMetrics())
 		send := func() driver.Result { return c.Send(t.Context(), onNode(address), Command{Payload: []byte("on")}) }
 		if r := send(); r.Outcome != driver.Accepted {
 			t.Fatalf("version %d: got %+v", version, r)
@@ -120,7 +122,7 @@ func TestMQTTReconnect(t *testing.T) {
 func TestMQTTVersion3(t *testing.T) {
 	h := &hook{version: 4, password: "s3cret"}
 	address, _, _ := startBroker(t, "127.0.0.1:0", h, nil)
-	c, _ := newCommander(t, newFakeLog(), newTestMetrics())
+	c, _ := newCommander(t, tables.Empty(t), newTestMetrics())
 	x := onNode(address)
 	if r := c.Send(t.Context(), x, Command{}); r.Outcome != driver.Rejected || r.Detail != "channel credentials refused" {
 		t.Errorf("without a credential: got %+v", r)
@@ -171,7 +173,7 @@ func TestMQTTBrokerOddities(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			c, _ := newCommander(t, newFakeLog(), newTestMetrics())
+			c, _ := newCommander(t, tables.Empty(t), newTestMetrics())
 			// Nothing here is worth waiting for until a command's time is over.
 			ctx, cancel := context.WithTimeout(t.Context(), commandTimeout/2)
 			defer cancel()
@@ -183,7 +185,7 @@ func TestMQTTBrokerOddities(t *testing.T) {
 	}
 	t.Run("no PUBACK", func(t *testing.T) {
 		for _, connacks := range [][]string{{ok5}, {version3, ok3}} {
-			p := newMQTTPool(CommanderOptions{Tables: fsm.New(), Guard: loopback(t), Gateway: gatewayID, Logger: quiet(), Now: time.Now})
+			p := newMQTTPool(Options{Tables: fsm.New(), Guard: loopback(t), Gateway: gatewayID, Logger: quiet(), Now: time.Now})
 			ctx, leave := context.WithCancel(t.Context()) // when the broker has the PUBLISH, and not before
 			r := p.publish(ctx, onNode(scriptedUntil(t, connacks, "", leave)), driver.Message{Topic: "t", QoS: 1})
 			leave()
@@ -194,7 +196,7 @@ func TestMQTTBrokerOddities(t *testing.T) {
 		}
 	})
 	t.Run("no CONNACK", func(t *testing.T) {
-		p := newMQTTPool(CommanderOptions{Tables: fsm.New(), Guard: loopback(t), Gateway: gatewayID, Logger: quiet(), Now: time.Now})
+		p := newMQTTPool(Options{Tables: fsm.New(), Guard: loopback(t), Gateway: gatewayID, Logger: quiet(), Now: time.Now})
 		defer p.close()
 		for _, connacks := range [][]string{{"\x20"}, {version3, "\x20"}} {
 			ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
@@ -219,7 +221,7 @@ func TestMQTTChannelAddress(t *testing.T) {
 		x := onNode("10.0.0.1:1883")
 		x.Cluster.Spec.Channel.URL = tt.url
 		key, why := mqttChannel(x)
-		config, _ := newMQTTPool(CommanderOptions{Guard: loopback(t)}).tlsConfig(key)
+		config, _ := newMQTTPool(Options{Guard: loopback(t)}).tlsConfig(key)
 		if key.address != tt.address || cmp.Or(config, &tls.Config{}).ServerName != tt.server || key.secure != (tt.server != "") || why != "" || (key.node != 0) != (tt.url == "") {
 			t.Errorf("%q: got %+v %s", tt.url, key, why)
 		}
@@ -227,7 +229,7 @@ func TestMQTTChannelAddress(t *testing.T) {
 	if _, why := mqttChannel(target(fsm.ChannelMQTT, "")); why == "" {
 		t.Error("no node, and no objection")
 	}
-	c, _ := newCommander(t, newFakeLog(), newTestMetrics())
+	c, _ := newCommander(t, tables.Empty(t), newTestMetrics())
 	t.Run("metadata service", func(t *testing.T) {
 		if r := c.Send(t.Context(), target(fsm.ChannelMQTT, "mqtt://169.254.169.254"), Command{}); r.Outcome != driver.Rejected || !strings.Contains(r.Detail, "upstream.allow") {
 			t.Errorf("got %+v", r)
@@ -240,7 +242,7 @@ func TestMQTTOverTLS(t *testing.T) {
 	defer server.Close()
 	h := &hook{}
 	address, _, _ := startBroker(t, "127.0.0.1:0", h, &tls.Config{Certificates: server.TLS.Certificates})
-	c, _ := newCommander(t, newFakeLog(), newTestMetrics())
+	c, _ := newCommander(t, tables.Empty(t), newTestMetrics())
 	x := target(fsm.ChannelMQTT, "mqtts://"+address)
 	if r := c.Send(t.Context(), x, Command{}); r.Outcome != driver.Rejected || !strings.Contains(r.Detail, "TLS") {
 		t.Errorf("certificate of an unknown issuer: got %+v", r)
@@ -277,8 +279,8 @@ func TestMQTTToNodeAsTheSpecSays(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			x := onNode("")
 			x.Cluster.Spec.TLS, x.Cluster.Spec.ProxyProtocol, x.Cluster.Spec.Channel.Credential = tt.tls, tt.header, "env:TURNOUT_TEST_CHANNEL"
-			x.Node.Address = serveBySpec(t, &x.Cluster.Spec, &tls.Config{Certificates: server.TLS.Certificates}, (&closingBroker{}).serve)
-			c, _ := newCommander(t, newFakeLog(), newTestMetrics())
+			x.Node.Address = serving(t, stub.Demand(&x.Cluster.Spec, &tls.Config{Certificates: server.TLS.Certificates}, (&closingBroker{}).serve))
+			c, _ := newCommander(t, tables.Empty(t), newTestMetrics())
 			want := driver.Accepted
 			if tt.detail != "" {
 				want = driver.Rejected
@@ -295,11 +297,11 @@ func TestMQTTToNodeAsTheSpecSays(t *testing.T) {
 func TestMQTTSweep(t *testing.T) {
 	h := &hook{}
 	address, b, _ := startBroker(t, "127.0.0.1:0", h, nil)
-	l := newFakeLog()
+	l := tables.Empty(t)
 	spec := fsm.DefaultSpec()
 	spec.Driver, spec.Addresses = fsm.DriverStatic, map[fsm.NodeName]string{"n": address}
 	spec.Channel.Kind = fsm.ChannelMQTT
-	l.put(t, "west", spec)
+	l.Write(&fsm.PutCluster{Name: "west", Spec: spec})
 	if _, err := l.Propose(t.Context(), &fsm.UpdateNodes{Cluster: "west", Upsert: []fsm.NodeChange{{Name: "n", Address: address, State: fsm.NodeUp}}}); err != nil {
 		t.Fatal(err)
 	}
@@ -307,18 +309,18 @@ func TestMQTTSweep(t *testing.T) {
 	held := func() int { c.mqtt.mu.Lock(); defer c.mqtt.mu.Unlock(); return len(c.mqtt.conns) }
 	send := func() {
 		t.Helper()
-		cluster := l.tables.Topology().Cluster("west")
+		cluster := l.Topology().Cluster("west")
 		if r := c.Send(t.Context(), Target{Key: "k", Cluster: cluster, Node: cluster.Nodes[0]}, Command{}); r.Outcome != driver.Accepted {
 			t.Fatalf("got %+v", r)
 		}
 	}
 	send()
-	c.mqtt.sweep(l.tables.Topology())
+	c.mqtt.sweep(l.Topology())
 	if held() != 1 {
 		t.Fatal("a fresh connection was closed")
 	}
 	k.advance(mqttIdle + time.Second)
-	waitFor(t, "end of use", func() bool { c.mqtt.sweep(l.tables.Topology()); return held() == 0 })
+	waitFor(t, "end of use", func() bool { c.mqtt.sweep(l.Topology()); return held() == 0 })
 	waitFor(t, "disconnect", func() bool { return atomic.LoadInt64(&b.Info.ClientsConnected) == 0 })
 	send()
 	if n := h.connects.Load(); n != 2 {

@@ -5,11 +5,12 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/drivers"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
@@ -59,14 +60,11 @@ func (p *polled) awaitStates(t *testing.T, fault, want string) {
 
 // TestDriverContract holds for every driver in the table: a bad answer changes no node, and a good one does.
 func TestDriverContract(t *testing.T) {
-	t.Parallel()
-	var all sync.WaitGroup // whatever -parallel says, because each waits for a timeout
-	for name := range builtinDrivers() {
+	for name := range drivers.Builtin() {
 		if name != fsm.DriverStatic { // it asks nobody
-			all.Go(func() { t.Run(name, func(t *testing.T) { checkContract(t, name) }) })
+			t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { checkContract(t, name) }) })
 		}
 	}
-	all.Wait()
 }
 
 func checkContract(t *testing.T, name string) {
@@ -97,51 +95,52 @@ func checkContract(t *testing.T, name string) {
 func TestOneURLIsEnough(t *testing.T) {
 	for name := range dialects {
 		t.Run(name, func(t *testing.T) {
-			p := startPolled(t, name, loopback(t))
-			for fault, want := range map[string]string{
-				"stopped": "down up up", "cut off": "down up up", "left": "suspect up up",
-			} {
-				p.awaitStates(t, fault, want)
-				c := p.readCluster()
-				if urls := p.http.SpecOf(c).ManagementURLs; slices.Index(urls, p.url) != 2 {
-					t.Errorf("%s: commands go to %v", fault, urls)
+			synctest.Test(t, func(t *testing.T) {
+				p := startPolled(t, name, loopback(t))
+				for fault, want := range map[string]string{
+					"stopped": "down up up", "cut off": "down up up", "left": "suspect up up",
+				} {
+					p.awaitStates(t, fault, want)
+					c := p.readCluster()
+					if urls := p.http.SpecOf(c).ManagementURLs; slices.Index(urls, p.url) != 2 {
+						t.Errorf("%s: commands go to %v", fault, urls)
+					}
+					if c.Nodes[0].Address != "127.0.0.1:1883" {
+						t.Errorf("%s: the first node moved to %s", fault, c.Nodes[0].Address)
+					}
+					p.awaitStates(t, "", "up up up")
 				}
-				if c.Nodes[0].Address != "127.0.0.1:1883" {
-					t.Errorf("%s: the first node moved to %s", fault, c.Nodes[0].Address)
+				p.awaitStates(t, "left, and one stopped", "suspect up down")
+				p.fault.Store("strangers")
+				if err := p.loop.poll(t.Context()); err == nil {
+					t.Errorf("another cluster at the nodes' addresses is believed: %s", p.log.nodes("west"))
 				}
-				p.awaitStates(t, "", "up up up")
-			}
-			p.awaitStates(t, "left, and one stopped", "suspect up down")
-			p.fault.Store("strangers")
-			if err := p.loop.poll(t.Context()); err == nil {
-				t.Errorf("another cluster at the nodes' addresses is believed: %s", p.log.nodes("west"))
-			}
-			p.asked.Store(0)
-			p.fault.Store("unauthorized")
-			if err := p.loop.poll(t.Context()); driver.ClassOf(err) != driver.ClassUnauthorized || p.asked.Load() > 0 {
-				t.Errorf("a refused credential: %v, and %d further logins", err, p.asked.Load())
-			}
+				p.asked.Store(0)
+				p.fault.Store("unauthorized")
+				if err := p.loop.poll(t.Context()); driver.ClassOf(err) != driver.ClassUnauthorized || p.asked.Load() > 0 {
+					t.Errorf("a refused credential: %v, and %d further logins", err, p.asked.Load())
+				}
+			})
 		})
 	}
 }
 
 func TestDiscoveryStaysWithinAllow(t *testing.T) {
-	guard, err := driver.NewGuard(driver.Config{Allow: []string{"127.0.0.1/32"}})
-	mustSucceed(t, err)
-	p := startPolled(t, fsm.DriverEMQX, guard)
-	p.fault.Store("stopped")
-	if err := p.loop.poll(t.Context()); err == nil || p.asked.Load() > 0 {
-		t.Errorf("%v after %d requests to forbidden nodes", err, p.asked.Load())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		p := startPolled(t, fsm.DriverEMQX, newGuard(t, "127.0.0.1/32"))
+		p.fault.Store("stopped")
+		if err := p.loop.poll(t.Context()); err == nil || p.asked.Load() > 0 {
+			t.Errorf("%v after %d requests to forbidden nodes", err, p.asked.Load())
+		}
 
-	guard, err = driver.NewGuard(driver.Config{Allow: []string{"127.0.0.2/32"}})
-	mustSucceed(t, err)
-	spec := pollSpec(startDouble(t, fsm.DriverDNS).url)
-	spec.Driver = fsm.DriverDNS
-	_, err = newDriver(spec, driver.NewHTTPClient(guard)).Members(t.Context(), nil)
-	if driver.ClassOf(err) != driver.ClassRefusedAddress {
-		t.Errorf("a forbidden DNS server: %v", err)
-	}
+		guard := newGuard(t, "127.0.0.2/32")
+		spec := pollSpec(startDouble(t, fsm.DriverDNS).url)
+		spec.Driver = fsm.DriverDNS
+		_, err := newDriver(spec, driver.NewHTTPClient(guard)).Members(t.Context(), nil)
+		if driver.ClassOf(err) != driver.ClassRefusedAddress {
+			t.Errorf("a forbidden DNS server: %v", err)
+		}
+	})
 }
 
 func TestProductsAreRecognized(t *testing.T) {
@@ -150,7 +149,7 @@ func TestProductsAreRecognized(t *testing.T) {
 		d := startDouble(t, name)
 		for _, fault := range []string{"", "unauthorized"} {
 			d.fault.Store(fault)
-			if got := c.RecognizeDriver(t.Context(), emqxSpec("http://"+refusing(t), d.url+"/")); got != name {
+			if got := c.RecognizeDriver(t.Context(), emqxSpec("http://"+refusing(), d.url+"/")); got != name {
 				t.Errorf("%s %s is taken for %q", name, fault, got)
 			}
 		}

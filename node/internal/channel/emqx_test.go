@@ -1,4 +1,4 @@
-package upstream
+package channel
 
 import (
 	"encoding/json"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
+	"github.com/turnout-mqtt/turnout/test/harness/tables"
 )
 
 func TestPublishEMQXRequest(t *testing.T) {
@@ -25,7 +26,7 @@ func TestPublishEMQXRequest(t *testing.T) {
 		auth, method, path, ctype = key+":"+secret, r.Method, r.URL.Path, r.Header.Get("Content-Type")
 		reply(200, `{"id":"1"}`)(w, r)
 	})
-	c, _ := newCommander(t, newFakeLog(), newTestMetrics())
+	c, _ := newCommander(t, tables.Empty(t), newTestMetrics())
 	x := target(fsm.ChannelEMQX, url)
 	x.Cluster.Spec.Channel.Credential = "env:TURNOUT_TEST_CHANNEL"
 	x.Cluster.Spec.Channel.ExpirySeconds = 60
@@ -44,7 +45,7 @@ func TestPublishEMQXRequest(t *testing.T) {
 
 	// An empty channel URL means the management URLs with their credential; a URL of its own never gets that credential.
 	y := target(fsm.ChannelEMQX, "")
-	y.Cluster.Spec.ManagementURLs, y.Cluster.Spec.Credential = []string{"http://127.0.0.1:1", url + "/api/v5"}, "env:TURNOUT_TEST_CHANNEL"
+	y.Cluster.Spec.ManagementURLs, y.Cluster.Spec.Credential = []string{"http://" + refusing(t), url + "/api/v5"}, "env:TURNOUT_TEST_CHANNEL"
 	if r := c.Send(t.Context(), y, Command{QoS: ptr[uint8](0)}); r.Outcome != driver.Dispatched || auth != "key:s3cret" || got["qos"] != 0.0 || got["payload"] != "" {
 		t.Errorf("got %+v, %s, %v", r, auth, got)
 	}
@@ -56,7 +57,7 @@ func TestPublishEMQXRequest(t *testing.T) {
 
 func TestPublishEMQXOutcomes(t *testing.T) {
 	const clientID = "a/b c"
-	const gone = "http://127.0.0.1:1" // where nobody listens; a port that was free a moment ago may be given to one of the servers below
+	gone := "http://" + refusing(t)
 	hang := make(chan struct{})
 	defer close(hang)
 	// publish answers POST, presence answers the question after the client.
@@ -116,7 +117,7 @@ func TestPublishEMQXOutcomes(t *testing.T) {
 		{"closed without an answer", drop, Parts{}, driver.Unknown, ""},
 		{"oversize", reply(200, strings.Repeat("x", driver.MaxBodyBytes+1)), Parts{}, driver.Unknown, ""},
 	}
-	c, _ := newCommander(t, newFakeLog(), newTestMetrics())
+	c, _ := newCommander(t, tables.Empty(t), newTestMetrics())
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			p, second := newPublishAPI(t, tt.h), newPublishAPI(t, reply(200, `{"id":"1"}`))

@@ -1,4 +1,4 @@
-package upstream
+package channel
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
+	"github.com/turnout-mqtt/turnout/test/harness/tables"
 )
 
 // clock is a time that tests move.
@@ -24,11 +25,11 @@ func gatewayID() fsm.GatewayID { return "0123456789abcdef" }
 func (c *clock) now() time.Time          { return time.Unix(0, c.ns.Load()) }
 func (c *clock) advance(d time.Duration) { c.ns.Add(int64(d)) }
 
-func newCommander(t *testing.T, l *fakeLog, m *Metrics) (*Commander, *clock) {
+func newCommander(t *testing.T, l *tables.Tables, m *Metrics) (*Commander, *clock) {
 	t.Helper()
 	k := &clock{}
 	k.advance(1_000_000 * time.Second)
-	c := NewCommander(CommanderOptions{Tables: l.tables, Guard: loopback(t), Gateway: gatewayID, Logger: quiet(), Metrics: m, Now: k.now})
+	c := New(Options{Tables: l.Tables, Guard: loopback(t), Gateway: gatewayID, Logger: quiet(), Metrics: m, Now: k.now})
 	c.Open()
 	t.Cleanup(c.Close)
 	return c, k
@@ -143,7 +144,7 @@ func (p *publishAPI) set(h http.HandlerFunc) {
 
 func TestIdempotency(t *testing.T) {
 	p := newPublishAPI(t, reply(202, `{"reason_code":16}`))
-	c, k := newCommander(t, newFakeLog(), newTestMetrics())
+	c, k := newCommander(t, tables.Empty(t), newTestMetrics())
 	x := target(fsm.ChannelEMQX, p.url)
 	send := func(x Target, id, payload string, want driver.Outcome, calls int64) {
 		t.Helper()
@@ -168,7 +169,7 @@ func TestIdempotency(t *testing.T) {
 	send(x, "c-1", "on", driver.Dispatched, 6) // long ago
 
 	// What was certainly not taken may be tried again, what may have been must not.
-	gone := target(fsm.ChannelEMQX, "http://127.0.0.1:1")
+	gone := target(fsm.ChannelEMQX, "http://"+refusing(t))
 	send(gone, "c-3", "on", driver.Rejected, 6)
 	send(x, "c-3", "on", driver.Dispatched, 7)
 	p.set(reply(503, ""))
@@ -189,7 +190,7 @@ func TestIdempotencyConcurrent(t *testing.T) {
 		<-release
 		reply(200, `{"id":"1"}`)(w, r)
 	})
-	c, _ := newCommander(t, newFakeLog(), newTestMetrics())
+	c, _ := newCommander(t, tables.Empty(t), newTestMetrics())
 	x := target(fsm.ChannelEMQX, p.url)
 	ctx, cancel := context.WithCancel(t.Context())
 	first := make(chan driver.Result, 1)
@@ -240,7 +241,7 @@ func TestRecentBounds(t *testing.T) {
 
 func TestBusyAndClosed(t *testing.T) {
 	p := newPublishAPI(t, reply(200, `{"id":"1"}`))
-	c, _ := newCommander(t, newFakeLog(), newTestMetrics())
+	c, _ := newCommander(t, tables.Empty(t), newTestMetrics())
 	x := target(fsm.ChannelEMQX, p.url)
 	for range maxInFlight {
 		c.slots <- struct{}{}
@@ -265,19 +266,19 @@ func TestBusyAndClosed(t *testing.T) {
 }
 
 func TestCommandMetrics(t *testing.T) {
-	reg, l := prometheus.NewRegistry(), newFakeLog()
+	reg, l := prometheus.NewRegistry(), tables.Empty(t)
 	c, _ := newCommander(t, l, NewMetrics(reg))
 	spec := fsm.DefaultSpec()
-	spec.ManagementURLs = []string{"http://127.0.0.1:1"}
-	l.put(t, "west", spec)
-	x := Target{Key: "k", Cluster: l.tables.Topology().Cluster("west")}
+	spec.ManagementURLs = []string{"http://" + refusing(t)}
+	l.Write(&fsm.PutCluster{Name: "west", Spec: spec})
+	x := Target{Key: "k", Cluster: l.Topology().Cluster("west")}
 	c.Send(t.Context(), x, Command{})
 	if gauge(t, reg, "turnout_commands_total", "kind", "none") != 1 || gauge(t, reg, "turnout_commands_total", "outcome", "rejected") != 1 {
 		t.Error("not counted")
 	}
-	// follow must have seen the cluster before it can miss it.
+	// closeUnused must have seen the cluster before it can miss it.
 	waitFor(t, "label to go", func() bool {
-		l.put(t, "west", spec)
+		l.Write(&fsm.PutCluster{Name: "west", Spec: spec})
 		_, _ = l.Propose(t.Context(), &fsm.RemoveCluster{Name: "west"})
 		return !has(t, reg, "cluster", "west")
 	})

@@ -1,4 +1,4 @@
-package upstream
+package channel
 
 import (
 	"net/http"
@@ -16,9 +16,10 @@ func TestDeleteSession(t *testing.T) {
 		method, path = r.Method, r.URL.EscapedPath()
 		reply(status, body)(w, r)
 	})
-	c := NewCommander(CommanderOptions{Guard: loopback(t), Logger: quiet(), Metrics: newTestMetrics(), Now: nil})
+	c := New(Options{Guard: loopback(t), Logger: quiet(), Metrics: newTestMetrics(), Now: nil})
 	t.Cleanup(c.Close)
-	cluster := &fsm.Cluster{Name: "west", Spec: pollSpec("http://"+refusing(t), url)}
+	cluster := &fsm.Cluster{Name: "west", Spec: fsm.DefaultSpec()}
+	cluster.Spec.ManagementURLs = []string{"http://" + refusing(t), url}
 	if existed, err := c.SessionDeleter(cluster).DeleteSession(t.Context(), id); err != nil || !existed {
 		t.Errorf("%v, %v", existed, err)
 	}

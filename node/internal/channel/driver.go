@@ -1,4 +1,4 @@
-package upstream
+package channel
 
 import (
 	"cmp"
@@ -52,7 +52,7 @@ func (c *Commander) publishByDriver(ctx context.Context, t Target, m driver.Mess
 }
 
 func (c *Commander) publishWithSpec(ctx context.Context, s fsm.ClusterSpec, t Target, m driver.Message) driver.Result {
-	publisher, ok := c.drivers.newDriver(s, c.http).(driver.Publisher)
+	publisher, ok := c.drivers.NewDriver(s, c.http).(driver.Publisher)
 	if !ok {
 		return driver.Reject("this gateway cannot publish through this kind of channel")
 	}
@@ -74,7 +74,7 @@ func (c *Commander) findOwnURL(t Target) string {
 // The channel works without the management API, so one that hangs is left alone for a while.
 func (c *Commander) confirmByDriver(ctx context.Context, t Target, topic string, r driver.Result) driver.Result {
 	spec := c.http.SpecOf(t.Cluster)
-	api, ok := c.drivers.newDriver(spec, c.http).(driver.ClientLookup)
+	api, ok := c.drivers.NewDriver(spec, c.http).(driver.ClientLookup)
 	if !ok || len(spec.ManagementURLs) == 0 || c.avoided.contains(spec.ManagementURLs[0]) {
 		return resultForDevice(ctx, nil, t, topic, r)
 	}

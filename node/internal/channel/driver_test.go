@@ -1,12 +1,14 @@
-package upstream
+package channel
 
 import (
+	"context"
 	"net/http"
 	"strings"
 	"testing"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
+	"github.com/turnout-mqtt/turnout/test/harness/tables"
 )
 
 // The node of the first URL has left its cluster, and still accepts every message.
@@ -18,7 +20,7 @@ func TestPublishAvoidsNodeThatLeft(t *testing.T) {
 		x.Cluster.Spec.ManagementURLs = []string{strings.Replace(left.url, "127.0.0.1", "localhost", 1), stayed.url}
 		x.Presence, x.Node = presence, fsm.Node{ID: 2, Address: "127.0.0.1:1883", State: fsm.NodeUp}
 		x.Cluster.Nodes = []fsm.Node{{ID: 1, Address: "localhost:1883", State: state}, x.Node}
-		c, _ := newCommander(t, newFakeLog(), newTestMetrics())
+		c, _ := newCommander(t, tables.Empty(t), newTestMetrics())
 		c.ownNodeWait = commandTimeout
 		if d := c.Publish(t.Context(), x, Command{}); left.calls.Load() != 0 || stayed.calls.Load() != 1 {
 			t.Errorf("listed as %s, it got %d messages: %+v", state, left.calls.Load(), d)
@@ -40,7 +42,38 @@ func TestMQTTChannelAsksEMQXForTheSubscriber(t *testing.T) {
 		x := onNode(new(closingBroker).start(t))
 		x.Presence, x.Parts.ClientID = Connected, "meter-1"
 		x.Cluster.Spec.ManagementURLs = []string{fake(t, reply(http.StatusOK, `[{"topic":"`+filter+`"}]`))}
-		c, _ := newCommander(t, newFakeLog(), newTestMetrics())
+		c, _ := newCommander(t, tables.Empty(t), newTestMetrics())
 		waitFor(t, string(want)+" for "+filter, func() bool { return c.Publish(t.Context(), x, Command{}).Outcome == want })
+	}
+}
+
+// acmeDriver is a broker product that nothing else in this package knows. It publishes, and cannot delete sessions.
+type acmeDriver struct {
+	driver.Driver
+	published chan driver.Message
+}
+
+func (d acmeDriver) Publish(_ context.Context, m driver.Message) (driver.Result, driver.ClientLookup) {
+	d.published <- m
+	return driver.Result{Outcome: driver.Accepted}, nil
+}
+
+func TestNewDriverNeedsOnlyATableRow(t *testing.T) {
+	acme := acmeDriver{published: make(chan driver.Message, 1)}
+	c, _ := newCommander(t, tables.Empty(t), newTestMetrics())
+	to := target("acme", "")
+	to.Cluster.Spec.Driver, to.Presence = "acme", Absent
+	if r := c.Send(t.Context(), to, Command{}); r.Outcome != driver.Rejected {
+		t.Errorf("command without the row: %+v", r)
+	}
+	c.drivers["acme"] = func(fsm.ClusterSpec, *driver.HTTPClient) driver.Driver { return acme }
+	if r := c.Send(t.Context(), to, Command{Payload: []byte("on")}); r.Outcome != driver.Offline {
+		t.Fatalf("command: %+v", r)
+	}
+	if m := <-acme.published; m.Topic != "devices/meter-1/commands" || string(m.Payload) != "on" {
+		t.Errorf("published %+v", m)
+	}
+	if c.SessionDeleter(to.Cluster) != nil {
+		t.Error("the driver is asked for what it did not declare")
 	}
 }

@@ -1,4 +1,4 @@
-package upstream
+package channel
 
 import (
 	"context"
@@ -12,9 +12,21 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
+// ClientLister returns the driver of a cluster if it can list sessions, and otherwise nil.
+func (c *Commander) ClientLister(cluster *fsm.Cluster) driver.ClientLister {
+	d, _ := c.drivers.NewDriver(c.http.SpecOf(cluster), c.http).(driver.ClientLister)
+	return d
+}
+
+// SessionDeleter returns the driver of a cluster if it can delete sessions, and otherwise nil.
+func (c *Commander) SessionDeleter(cluster *fsm.Cluster) driver.SessionDeleter {
+	d, _ := c.drivers.NewDriver(c.http.SpecOf(cluster), c.http).(driver.SessionDeleter)
+	return d
+}
+
 // SubscriptionLister returns the driver of a cluster if it lists subscriptions, and otherwise nil.
 func (c *Commander) SubscriptionLister(cluster *fsm.Cluster) driver.SubscriptionLister {
-	d, _ := c.drivers.newDriver(c.http.SpecOf(cluster), c.http).(driver.SubscriptionLister)
+	d, _ := c.drivers.NewDriver(c.http.SpecOf(cluster), c.http).(driver.SubscriptionLister)
 	return d
 }
 

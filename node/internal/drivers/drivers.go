@@ -1,4 +1,6 @@
-package upstream
+// Package drivers is the table of broker products. Discovery, checks and command channels find a cluster's driver in
+// it, and know no product themselves.
+package drivers
 
 import (
 	"cmp"
@@ -14,11 +16,12 @@ import (
 	"github.com/turnout-mqtt/turnout/node/upstream/vernemq"
 )
 
-// driverTable has the drivers by the name that a spec gives as its driver, or as the kind of its channel.
-type driverTable map[string]driver.Factory
+// Table has the drivers by the name that a spec gives as its driver, or as the kind of its channel.
+type Table map[string]driver.Factory
 
-func builtinDrivers() driverTable {
-	return driverTable{
+// Builtin returns a new table with all drivers.
+func Builtin() Table {
+	return Table{
 		fsm.DriverStatic:   func(spec fsm.ClusterSpec, _ *driver.HTTPClient) driver.Driver { return staticDriver{spec} },
 		fsm.DriverEMQX:     emqx.New,
 		fsm.DriverEMQX4:    emqx4.New,
@@ -28,8 +31,8 @@ func builtinDrivers() driverTable {
 	}
 }
 
-// newDriver returns the driver that the spec names.
-func (t driverTable) newDriver(spec fsm.ClusterSpec, h *driver.HTTPClient) driver.Driver {
+// NewDriver returns the driver that the spec names.
+func (t Table) NewDriver(spec fsm.ClusterSpec, h *driver.HTTPClient) driver.Driver {
 	if factory := t[spec.Driver]; factory != nil {
 		return factory(spec, h)
 	}
@@ -66,10 +69,4 @@ func (d staticDriver) Members(_ context.Context, stored []fsm.Node) ([]driver.Me
 	}
 	slices.SortFunc(out, func(a, b driver.Member) int { return cmp.Compare(a.Name, b.Name) })
 	return out, nil
-}
-
-// ClientLister returns the driver of a cluster if it can list sessions, and otherwise nil.
-func (c *Commander) ClientLister(cluster *fsm.Cluster) driver.ClientLister {
-	d, _ := c.drivers.newDriver(c.http.SpecOf(cluster), c.http).(driver.ClientLister)
-	return d
 }

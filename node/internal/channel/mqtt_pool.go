@@ -1,4 +1,4 @@
-package upstream
+package channel
 
 import (
 	"cmp"
@@ -30,7 +30,7 @@ const (
 
 // mqttPool holds the MQTT connections of commands: an endpoint for each channel URL or node, opened when first used.
 type mqttPool struct {
-	o     CommanderOptions
+	o     Options
 	roots *x509.CertPool // trusted where no CA is named; nil: the system's
 
 	last     atomic.Uint64 // number of the last connection
@@ -63,7 +63,7 @@ type mqttSession interface {
 	close()                                               // sends DISCONNECT if it can, and waits for the session's goroutines
 }
 
-func newMQTTPool(o CommanderOptions) *mqttPool {
+func newMQTTPool(o Options) *mqttPool {
 	return &mqttPool{o: o, conns: map[mqttKey]*mqttEndpoint{}, warnings: rate.Sometimes{Interval: time.Second}}
 }
 

@@ -1,4 +1,4 @@
-package upstream
+package channel
 
 import (
 	"container/list"
@@ -10,6 +10,20 @@ import (
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
+
+const (
+	maxInFlight     = 256
+	idempotencyTime = 10 * time.Minute
+	idempotencySize = 10_000
+)
+
+// DeleteSession deletes the session of a client identifier through the cluster's driver, whichever device it is of.
+func (c *Commander) DeleteSession(ctx context.Context, cluster *fsm.Cluster, clientID string) (existed bool, err error) {
+	if deleter := c.SessionDeleter(cluster); deleter != nil {
+		return deleter.DeleteSession(ctx, clientID)
+	}
+	return false, driver.BadAnswer("the cluster's driver cannot delete sessions")
+}
 
 // Send is [Commander.Publish] for programs written for a released version. For 10 minutes, the same device, ID and
 // payload give the earlier result, unless that was Rejected. A command goes on when ctx ends: the caller then gets

@@ -1,4 +1,4 @@
-package upstream
+package channel
 
 import (
 	"fmt"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
+	"github.com/turnout-mqtt/turnout/test/harness/tables"
 )
 
 // closingBroker closes the connection when a topic has the word "bad" in it.
@@ -63,7 +64,7 @@ func TestRefusedTopicFailsNoOtherCommand(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			broker := &closingBroker{version5: tc.version5}
 			address := broker.start(t)
-			c, _ := newCommander(t, newFakeLog(), newTestMetrics())
+			c, _ := newCommander(t, tables.Empty(t), newTestMetrics())
 			key, _ := mqttChannel(onNode(address))
 			defer c.mqtt.release(c.mqtt.take(key)) // the tables do not have the node, so a sweep would forget it
 			send := func(key fsm.DeviceKey, want driver.Outcome) {
@@ -114,7 +115,7 @@ func TestCommandUsesNodeThatCanDeliver(t *testing.T) {
 			}
 			x.Cluster.Spec.Sharing, x.Node.State, x.Presence = tc.sharing, tc.state, tc.presence
 			x.Cluster.Nodes = []fsm.Node{x.Node, {ID: 8, Address: other.start(t), State: fsm.NodeUp}}
-			c, _ := newCommander(t, newFakeLog(), newTestMetrics())
+			c, _ := newCommander(t, tables.Empty(t), newTestMetrics())
 			d := c.Publish(t.Context(), x, Command{})
 			if home.taken.Load() != tc.atHome || other.taken.Load() != tc.atOther ||
 				(d.Outcome == driver.Rejected) != (tc.atHome+tc.atOther == 0) || (d.Node.ID == 8) != (tc.atOther == 1) {

@@ -1,4 +1,4 @@
-package upstream
+package channel
 
 import (
 	"cmp"
@@ -45,7 +45,7 @@ func CheckCommand(t Target, cmd Command) (why string) {
 	return why
 }
 
-// Publish hands a command to the channel of its cluster, at most once. ctx only ends the wait in the queue: after that
+// Publish sends a command through the channel of its cluster, at most once. ctx only ends the wait in the queue: after that
 // the command goes on, so that its outcome becomes known.
 func (c *Commander) Publish(ctx context.Context, t Target, cmd Command) Delivery {
 	if t.Cluster == nil {

@@ -1,4 +1,4 @@
-package upstream
+package channel
 
 import (
 	"bytes"
@@ -110,8 +110,8 @@ func readServiceSecret(ref string) (key []byte, err error) {
 	return key, nil
 }
 
-// checkChannelReferences calls refuse with the error, or nil, of reading each reference of a channel.
-func checkChannelReferences(ch *fsm.ChannelSpec, refuse func(field string, err error)) {
+// CheckReferences calls refuse with the error, or nil, of reading each reference of a channel.
+func CheckReferences(ch *fsm.ChannelSpec, refuse func(field string, err error)) {
 	_, err := driver.ReadCredential(ch.Credential)
 	if ch.Kind == fsm.ChannelHTTP {
 		_, err = readServiceSecret(ch.Credential)

@@ -5,14 +5,16 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/miekg/dns"
 
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/test/harness"
+	"github.com/turnout-mqtt/turnout/test/harness/stub"
 )
 
 // dialect is how a product lists its nodes.
@@ -62,35 +64,22 @@ type double struct {
 
 func startDouble(t *testing.T, driver string) *double {
 	t.Helper()
-	ports, err := harness.FreePorts(1)
-	mustSucceed(t, err)
-	d := &double{url: fmt.Sprintf("http://127.0.0.1:%d", ports[0])}
+	address := network.FreeAddress()
+	d := &double{url: "http://" + address.String()}
 	d.fault.Store("")
 	if driver == fsm.DriverDNS {
-		d.startDNS(t, fmt.Sprintf("127.0.0.1:%d", ports[0]))
+		d.startDNS(t, address)
 		return d
 	}
 	speech, ok := dialects[driver]
 	if !ok {
 		t.Fatalf("the driver %s needs a dialect", driver)
 	}
-	for node := 1; node <= 3; node++ {
-		ln, err := net.Listen("tcp", fmt.Sprintf("127.0.0.%d:%d", node, ports[0]))
-		mustSucceed(t, err)
-		s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			d.answerHTTP(w, r, speech, node == 1)
-		})}
-		go func() { _ = s.Serve(ln) }()
-		t.Cleanup(func() { _ = s.Close() })
+	for node := byte(1); node <= 3; node++ {
+		l := network.Listen("tcp", netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, node}), address.Port()))
+		newServer(t, l, func(w http.ResponseWriter, r *http.Request) { d.answerHTTP(w, r, speech, node == 1) }).Start()
 	}
 	return d
-}
-
-func mustSucceed(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func (d *double) answerHTTP(w http.ResponseWriter, r *http.Request, s dialect, first bool) {
@@ -144,20 +133,25 @@ func (d *double) answerHTTP(w http.ResponseWriter, r *http.Request, s dialect, f
 	_, _ = io.WriteString(w, body)
 }
 
-func (d *double) startDNS(t *testing.T, address string) {
-	d.url = "dns://" + address + "/mqtt.test"
-	for _, network := range []string{"udp", "tcp"} {
-		started := make(chan error, 2)
-		s := &dns.Server{Addr: address, Net: network, Handler: d, NotifyStartedFunc: func() { started <- nil }}
-		go func() { started <- s.ListenAndServe() }()
-		mustSucceed(t, <-started)
-		t.Cleanup(func() { _ = s.Shutdown() })
+func (d *double) startDNS(t *testing.T, address netip.AddrPort) {
+	d.url = "dns://" + address.String() + "/mqtt.test"
+	t.Cleanup(func() { after(time.Hour) }) // the resolver repeats an unanswered query after its caller has left
+	for _, kind := range []string{"udp", "tcp"} {
+		stub.Serve(t, network.Listen(kind, address), func(conn net.Conn) {
+			go func() {
+				defer conn.Close()
+				w := &dns.Conn{Conn: conn}
+				for r, err := w.ReadMsg(); err == nil; r, err = w.ReadMsg() {
+					d.answerDNS(w, r, kind == "udp")
+				}
+			}()
+		})
 	}
 }
 
-// ServeDNS sends over UDP what fits, and the rest over TCP.
-func (d *double) ServeDNS(w dns.ResponseWriter, r *dns.Msg) {
-	fault, q, udp := d.fault.Load().(string), r.Question[0], w.LocalAddr().Network() == "udp"
+// answerDNS sends over UDP what fits, and the rest over TCP.
+func (d *double) answerDNS(w *dns.Conn, r *dns.Msg, udp bool) {
+	fault, q := d.fault.Load().(string), r.Question[0]
 	m := new(dns.Msg).SetReply(r)
 	m.Authoritative, m.Compress = true, true
 	more := map[string]int{"grown": 1, "empty": -3, "shrunken": -2, "too many": fsm.MaxClusterNodes, "huge": 4000}

@@ -1,4 +1,4 @@
-package upstream
+package channel
 
 import (
 	"context"
@@ -21,7 +21,7 @@ const (
 	Absent                          // no gateway has the device
 )
 
-// presenceWait limits the questions to the broker after the message was handed over.
+// presenceWait limits the questions to the broker after the message was published.
 const presenceWait = 2 * time.Second
 
 // lostSuffix ends the detail of a message that an offline device will never get.
