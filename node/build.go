@@ -14,6 +14,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/filewatch"
 	"github.com/turnout-mqtt/turnout/node/fleet"
 	"github.com/turnout-mqtt/turnout/node/internal/autotls"
+	"github.com/turnout-mqtt/turnout/node/internal/channel"
 	"github.com/turnout-mqtt/turnout/node/internal/duty"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/moves"
@@ -112,8 +113,9 @@ func (n *Node) buildUpstream(o Options, _ rpc.Mux) (err error) {
 	n.manager = upstream.NewManager(upstream.Options{
 		Tables: n.tables, Proposer: n.peer, Guard: n.guard, Logger: n.partLogger("discovery"), Metrics: metrics, Now: time.Now,
 	})
-	n.commander = upstream.NewCommander(upstream.CommanderOptions{
-		Tables: n.tables, Guard: n.guard, Gateway: n.peer.ID, Logger: n.partLogger("commands"), Metrics: metrics, Now: time.Now,
+	n.commander = channel.New(channel.Options{
+		Tables: n.tables, Guard: n.guard, Gateway: n.peer.ID, Logger: n.partLogger("commands"), Now: time.Now,
+		Metrics: channel.NewMetrics(o.Registerer),
 	})
 	n.registry, err = registry.New(registry.Options{
 		Config: n.config.Registry, Tables: n.tables, Name: n.config.Name, Dial: n.guard.DialContext, Registerer: o.Registerer,

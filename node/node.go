@@ -19,6 +19,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/filewatch"
 	"github.com/turnout-mqtt/turnout/node/fleet"
 	"github.com/turnout-mqtt/turnout/node/internal/autotls"
+	"github.com/turnout-mqtt/turnout/node/internal/channel"
 	"github.com/turnout-mqtt/turnout/node/internal/duty"
 	"github.com/turnout-mqtt/turnout/node/internal/locator"
 	"github.com/turnout-mqtt/turnout/node/ledger"
@@ -64,7 +65,7 @@ type Node struct {
 	tables    *fsm.Tables
 	peer      *peer.Resumable
 	manager   *upstream.Manager
-	commander *upstream.Commander
+	commander *channel.Commander
 	commands  *command.Service
 	keeper    *command.Keeper
 	guard     *driver.Guard

@@ -10,15 +10,15 @@ import (
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/channel"
 	"github.com/turnout-mqtt/turnout/node/internal/locator"
-	"github.com/turnout-mqtt/turnout/node/upstream"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 	"github.com/turnout-mqtt/turnout/proxy/route"
 )
 
 // storedSessions deletes sessions that brokers keep. It implements api.StoredSessions.
 type storedSessions struct {
-	commander *upstream.Commander
+	commander *channel.Commander
 	tables    *fsm.Tables
 	locator   *locator.Locator
 	key       fsm.DeviceKey // set by ForDevice

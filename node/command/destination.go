@@ -7,8 +7,8 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/channel"
 	"github.com/turnout-mqtt/turnout/node/internal/locator"
-	"github.com/turnout-mqtt/turnout/node/upstream"
 	"github.com/turnout-mqtt/turnout/proxy/route"
 )
 
@@ -31,7 +31,7 @@ func (s *Service) findDevice(ctx context.Context, key fsm.DeviceKey) locator.Whe
 
 // chooseTarget decides where a command goes. It reads the tables anew, because the command may have waited since the API
 // checked it. carried may be zero.
-func (s *Service) chooseTarget(to api.Target, found locator.Whereabouts, carried fsm.Place) upstream.Target {
+func (s *Service) chooseTarget(to api.Target, found locator.Whereabouts, carried fsm.Place) channel.Target {
 	topo := s.o.Tables.Topology()
 	record, _ := s.o.Tables.Device(to.Key)
 	facts := locator.Facts{Key: to.Key, Home: locator.FindHome(topo, &record), Found: found, Carried: carried, Explain: s.o.Explain}
@@ -39,20 +39,20 @@ func (s *Service) chooseTarget(to api.Target, found locator.Whereabouts, carried
 		facts.Home.Cluster = to.Cluster
 	}
 	d, _ := locator.Choose(topo, &facts, locator.ForCommand) // it guesses, so it cannot fail for a device with a cluster
-	t := upstream.Target{
+	t := channel.Target{
 		Key: to.Key, Cluster: cmp.Or(topo.ClusterByID(d.Places[0].Cluster), to.Cluster),
 		Unconfirmed: record.Cluster == 0 && found.Presence() != locator.Here,
 	}
 	t.Node, _ = t.Cluster.Node(d.Places[0].Node)
 	switch d.Presence {
 	case locator.Here:
-		t.Presence = upstream.Connected
+		t.Presence = channel.Connected
 	case locator.Nowhere:
-		t.Presence = upstream.Absent
+		t.Presence = channel.Absent
 	}
 	if identity, err := route.ParseIdentity(topo.Settings.Identity); err == nil {
 		if parts, fits := identity.Parts(to.Key); fits {
-			t.Parts = upstream.Parts{ClientID: parts.ClientID, Username: parts.Username}
+			t.Parts = channel.Parts{ClientID: parts.ClientID, Username: parts.Username}
 			t.KeySlashes = fsm.IdentitySlashes(topo.Settings.Identity)
 		}
 	}

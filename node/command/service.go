@@ -1,5 +1,5 @@
 // Package command sends the admin API's commands to devices. It claims a command's ID among the gateways, finds the
-// device, has package upstream publish there, and waits for the reply. It stores no command and never retries one that
+// device, has package channel publish there, and waits for the reply. It stores no command and never retries one that
 // a broker may have taken. DESIGN.md says what holds under faults.
 package command
 
@@ -13,10 +13,10 @@ import (
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/channel"
 	"github.com/turnout-mqtt/turnout/node/internal/locator"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/ledger"
-	"github.com/turnout-mqtt/turnout/node/upstream"
 	"github.com/turnout-mqtt/turnout/proxy/route"
 )
 
@@ -39,7 +39,7 @@ type Network interface {
 type Options struct {
 	Fence    *ledger.Fence // may be nil
 	Tables   *fsm.Tables
-	Channels *upstream.Commander
+	Channels *channel.Commander
 	Keeper   *Keeper
 	Network  Network
 	Locate   func(context.Context, []fsm.DeviceKey) []locator.Whereabouts
@@ -128,9 +128,9 @@ func (s *Service) PlanCommand(to api.Target, cmd api.Command) client.CommandResu
 		}
 		target := s.chooseTarget(to, found, at)
 		result := client.CommandResult{Outcome: client.OutcomePlanned}
-		if why := upstream.CheckCommand(target, convertCommand(cmd)); why != "" {
+		if why := channel.CheckCommand(target, convertCommand(cmd)); why != "" {
 			result = rejectCommand(why)
-		} else if target.Presence == upstream.Absent {
+		} else if target.Presence == channel.Absent {
 			result = client.CommandResult{Outcome: client.OutcomeOffline, Detail: "the device is not connected"}
 		}
 		result.Cluster, result.Node = string(target.Cluster.Name), string(target.Node.Name)
@@ -141,7 +141,7 @@ func (s *Service) PlanCommand(to api.Target, cmd api.Command) client.CommandResu
 // publishCommand chooses the destination, and returns when the broker has answered.
 func (s *Service) publishCommand(
 	ctx context.Context, to api.Target, cmd api.Command,
-) (client.CommandResult, *upstream.PendingReply) {
+) (client.CommandResult, *channel.PendingReply) {
 	found := s.findDevice(ctx, to.Key)
 	at, done, err := s.o.Fence.BeginPublish(ctx, to.Key, false)
 	if err != nil {
@@ -151,22 +151,22 @@ func (s *Service) publishCommand(
 	target := s.chooseTarget(to, found, at)
 	d := s.o.Channels.Publish(ctx, target, convertCommand(cmd))
 	if target.Parts.ClientID == "" && target.Cluster.Spec.Channel.Kind == fsm.ChannelEMQX {
-		d.Result = upstream.WithoutProof(d.Result)
+		d.Result = channel.WithoutProof(d.Result)
 	}
 	return client.CommandResult{
 		Outcome: string(d.Outcome), Detail: d.Detail, Cluster: string(target.Cluster.Name), Node: string(d.Node.Name),
 	}, d.Reply
 }
 
-func convertCommand(cmd api.Command) upstream.Command {
-	return upstream.Command{
+func convertCommand(cmd api.Command) channel.Command {
+	return channel.Command{
 		ID: cmd.ID, Payload: cmd.Payload, QoS: new(cmd.QoS), ExpirySeconds: new(uint32(cmd.Expiry / time.Second)),
 		WantsReply: cmd.WaitReply > 0,
 	}
 }
 
 // awaitReply adds the reply to a result, or the reason why there is none.
-func awaitReply(ctx context.Context, reply *upstream.PendingReply, limit time.Duration, result *client.CommandResult) {
+func awaitReply(ctx context.Context, reply *channel.PendingReply, limit time.Duration, result *client.CommandResult) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	switch payload, err := reply.Wait(ctx); {
