@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"maps"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/api"
@@ -16,6 +15,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/internal/autotls"
 	"github.com/turnout-mqtt/turnout/node/internal/channel"
 	"github.com/turnout-mqtt/turnout/node/internal/duty"
+	"github.com/turnout-mqtt/turnout/node/internal/legacy"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/moves"
 	"github.com/turnout-mqtt/turnout/node/peer"
@@ -125,15 +125,10 @@ func (n *Node) buildUpstream(o Options, _ rpc.Mux) (err error) {
 }
 
 // buildWebhook makes the sender of online and offline events.
-func (n *Node) buildWebhook(o Options, mux rpc.Mux) (err error) {
-	n.takeover = fleet.NewTakeover(n.tables)
-	maps.Copy(mux, n.takeover.Calls())
+func (n *Node) buildWebhook(o Options, _ rpc.Mux) (err error) {
 	n.webhook, err = webhook.New(webhook.Options{
 		Config: n.config.Webhook, Name: n.config.Name, Gateway: func() string { return string(n.peer.ID()) },
 		Logger: n.partLogger("webhook"), Registerer: o.Registerer, Alarm: n.alarmSetter(peer.AlarmWebhook), DataDir: n.config.DataDir,
-		Pass:        func(ctx context.Context, list []byte) error { return n.fleet.PassDepartures(ctx, n.peer.ID(), list) },
-		SayFarewell: func(ctx context.Context) { n.fleet.SayFarewell(ctx, n.peer.ID()) },
-		Fleet:       neighbours{n.tables, n.peer.Status, n, n.transit.Excuses}, Recheck: n.takeover.Repeat,
 	})
 	return err
 }
@@ -142,12 +137,13 @@ func (n *Node) buildWebhook(o Options, mux rpc.Mux) (err error) {
 func (n *Node) buildProxy(o Options, _ rpc.Mux) (err error) {
 	n.gateway, err = proxy.New(n.config.Config, proxy.Options{
 		Tables: n.tables, Proposer: n.peer, MayPlace: n.peer.MayPlace, CaughtUp: n.peer.CaughtUp, Detached: n.peer.Detached,
-		Registry: n.registry, Ledger: n.ledger, SpareProcessor: o.Alone, Elsewhere: n.webhook.Elsewhere(),
+		Registry: n.registry, Ledger: n.ledger, SpareProcessor: o.Alone,
 		Listen: o.Listen, Logger: n.partLogger("proxy"), Registerer: o.Registerer,
 		Notes: func(batch []connlog.Entry, lost int) {
 			n.fleet.Events().NoteConnections(batch, lost)
-			n.webhook.NoteConnections(batch, lost)
+			n.legacy.NoteConnections(batch, lost)
 		},
+		Elsewhere:  func(begun []proxy.Begun) { n.legacy.NoteElsewhere(begun) },
 		Everywhere: func(ctx context.Context) { _, _ = n.peer.WaitAll(ctx, n.tables.Index()) }, // a gateway that lags is not waited for again
 	})
 	n.devices = n.gateway
@@ -167,10 +163,10 @@ func (n *Node) buildFleet(_ Options, mux rpc.Mux) error {
 		Tables: n.tables, Proposer: n.peer, Fleet: n.fleet, Barrier: n.peer.Barrier, Probe: n.gateway.ProbeNode,
 		Alarm: n.alarmSetter(peer.AlarmMove), Logger: n.partLogger("moves"),
 	})
-	n.fleet.TakeDepartures(n.webhook.TakeOver)
-	n.fleet.TakeFarewells(func(id fsm.GatewayID) { n.webhook.Farewell(string(id)) })
-	n.webhook.Connect(n.gateway)
-	n.takeover.Connect(n.peer, n.peer.ID, n.gateway)
+	n.legacy = legacy.New(legacy.Options{
+		Name: n.config.Name, OfflineAfter: n.config.Webhook.OfflineAfter, Tables: n.tables, Peer: n.peer, Mux: mux,
+		Gateway: n.gateway, Follower: n.fleet, Queue: n.webhook, Transit: &n.transit, Logger: n.partLogger("webhook"),
+	})
 	return nil
 }
 

@@ -16,9 +16,9 @@ func (n *Node) startDirectory(ctx context.Context) {
 		Self: n.peer.ID(), Name: n.config.Name, Tables: n.tables, Sessions: n.gateway.SessionTable(), Network: n.peer,
 		Takeover: n.config.Takeover, OfflineAfter: n.config.Webhook.OfflineAfter, DataDir: n.config.DataDir,
 		Logger:  n.log.With("part", "directory"),
-		Excuses: n.transit.Excuses, Receiver: n.config.Webhook.URL, AdoptInactive: n.webhook.AdoptDepartures,
+		Excuses: n.transit.Excuses, Receiver: n.config.Webhook.URL, AdoptInactive: n.legacy.AdoptDepartures,
 		Activated: func() {
-			n.webhook.UseDirectory(n.directory.Adopt)
+			n.legacy.UseDirectory(n.directory.Adopt)
 			endMixedFleet()
 		},
 	}
@@ -34,8 +34,7 @@ func (n *Node) startDirectory(ctx context.Context) {
 		sending, stopSending := context.WithCancel(context.Background()) // outlives the directory's last event
 		running.Go(func() { n.webhook.Run(sending) })
 		if n.config.Takeover {
-			running.Go(func() { n.takeover.Run(mixedFleet) })
-			running.Go(func() { n.repeatTakeovers(mixedFleet) })
+			running.Go(func() { n.legacy.RunTakeovers(mixedFleet) })
 		}
 		n.directory.Run(ctx)
 		stopSending()

@@ -21,6 +21,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/internal/autotls"
 	"github.com/turnout-mqtt/turnout/node/internal/channel"
 	"github.com/turnout-mqtt/turnout/node/internal/duty"
+	"github.com/turnout-mqtt/turnout/node/internal/legacy"
 	"github.com/turnout-mqtt/turnout/node/internal/locator"
 	"github.com/turnout-mqtt/turnout/node/ledger"
 	"github.com/turnout-mqtt/turnout/node/locate"
@@ -73,7 +74,7 @@ type Node struct {
 	api       *api.API
 	fleet     *fleet.Fleet
 	locator   *locator.Locator
-	takeover  *fleet.Takeover
+	legacy    *legacy.Protocol
 	directory *directory.Directory
 	router    *locate.Router
 	listeners *application.Server
@@ -94,7 +95,6 @@ type Node struct {
 
 	applications applications.Overview
 	transit      transit.Transit
-	resumed      chan struct{} // signalled after a failed upgrade
 	upgrader     upgrader
 
 	duties context.CancelFunc // ends the leader duties; nil before Open

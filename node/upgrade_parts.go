@@ -10,9 +10,9 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/fleet"
+	"github.com/turnout-mqtt/turnout/node/internal/legacy"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/transit"
-	"github.com/turnout-mqtt/turnout/proxy"
 	"github.com/turnout-mqtt/turnout/proxy/session"
 )
 
@@ -24,7 +24,6 @@ const gossipGrace = 2 * time.Second
 func (n *Node) buildTransit(_ Options, mux rpc.Mux) error {
 	maps.Copy(mux, fleet.ServeUpgrades(n))
 	mux[transit.LeaseCall] = n.transit.Answer
-	n.resumed = make(chan struct{}, 1)
 	t := &n.transit
 	t.Parts = []transit.Part{n.directory, n.webhook, n.keeper, n.fleet, n.ledger, n.fence}
 	t.Announce, t.Yield, t.Logger = n.announceHandOver, n.disconnectApplications, n.log.With("part", "upgrade")
@@ -45,10 +44,7 @@ func (n *Node) suspendParts(ctx context.Context, conn net.Conn) error {
 // resumeParts lets the old process go on after a failed hand-over.
 func (n *Node) resumeParts() {
 	n.transit.Resume()
-	select {
-	case n.resumed <- struct{}{}:
-	default:
-	}
+	n.legacy.NoteFailedUpgrade()
 }
 
 // finishParts passes on the last state of the old process. It gets its time also if the drain has used up ctx.
@@ -83,7 +79,7 @@ func (n *Node) announceHandOver(ctx context.Context, away time.Duration) {
 	rpc.Gather(ctx, ids, len(ids), func(ctx context.Context, id fsm.GatewayID) (rpc.None, error) {
 		_, err := n.peer.Ask(ctx, id, transit.LeaseCall, []byte(self))
 		if errors.Is(err, fsm.ErrUnsupported) && away >= gossipGrace {
-			n.fleet.SayFarewellTo(ctx, id, self)
+			legacy.SayFarewell(ctx, n.peer, self, id)
 		}
 		return rpc.None{}, err
 	})
@@ -94,23 +90,6 @@ func (n *Node) disconnectApplications(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, goodbyeShare/2)
 	defer cancel()
 	n.listeners.DisconnectAll(ctx)
-}
-
-// repeatTakeovers makes up for the notices that this gateway missed in a hand-over, in a fleet without the directory.
-func (n *Node) repeatTakeovers(ctx context.Context) {
-	for n.awaitParts(ctx) == nil && ctx.Err() == nil {
-		n.takeover.Repeat(ctx, func(yield func(proxy.Begun) bool) {
-			for s := range n.gateway.SessionTable().Scan(0, false) {
-				if device, ok := session.HashDevice(s.Key, s.ClientID()); ok && !yield(s.Notice(device)) {
-					return
-				}
-			}
-		})
-		select {
-		case <-n.resumed:
-		case <-ctx.Done():
-		}
-	}
 }
 
 func (n *Node) isAnyGatewayUpgrading() bool {

@@ -66,10 +66,9 @@ type Fleet struct {
 	meter        *traffic.Meter              // may be nil
 	epoch        uint32                      // of this process, never 0
 
-	events     *events.Hub
-	charts     *charts.Charts
-	departures func([]byte) error  // nil: nobody follows devices that left another gateway
-	farewell   func(fsm.GatewayID) // may be nil
+	events *events.Hub
+	charts *charts.Charts
+	stops  stopHandlers // see released.go
 
 	locator locator.Locator
 
@@ -107,9 +106,6 @@ func (f *Fleet) serveCalls(mux rpc.Mux) {
 	}
 	events.Call.Serve(mux, answerWhenWhole(f, f.events.Answer))
 	f.charts.Serve(mux)
-
-	departuresCall.Serve(mux, f.answerDepartures)
-	farewellCall.Serve(mux, f.answerFarewell)
 }
 
 // Events returns the events of this gateway. The Fleet passes them on in an upgrade.

@@ -2,20 +2,11 @@ package fleet
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 )
-
-// farewellCall tells a gateway that another one stops and has passed on its devices.
-var farewellCall = rpc.Method[farewell, rpc.None]{Name: "farewell"}
-
-type farewell struct {
-	From fsm.GatewayID `cbor:"1,keyasint"`
-}
 
 // EachSession calls each for every session of a gateway.
 func (f *Fleet) EachSession(ctx context.Context, id fsm.GatewayID, each func(*connlog.Entry)) error {
@@ -39,31 +30,5 @@ func (f *Fleet) EachSession(ctx context.Context, id fsm.GatewayID, each func(*co
 			return nil
 		}
 		r.Epoch, r.After = page.Epoch, page.Next
-	}
-}
-
-// TakeFarewells sets who is told that another gateway stops. It must be called before the peer opens.
-func (f *Fleet) TakeFarewells(take func(fsm.GatewayID)) { f.farewell = take }
-
-func (f *Fleet) answerFarewell(_ context.Context, r farewell) (struct{}, error) {
-	if f.farewell != nil {
-		f.farewell(r.From)
-	}
-	return struct{}{}, nil
-}
-
-// SayFarewellTo keeps one gateway from reporting the silence of this one as a crash.
-func (f *Fleet) SayFarewellTo(ctx context.Context, id, self fsm.GatewayID) {
-	_, _ = farewellCall.Ask(ctx, &f.gateways, id, farewell{self})
-}
-
-// SayFarewell tells all other gateways that this one stops and has passed on its devices.
-func (f *Fleet) SayFarewell(ctx context.Context, self fsm.GatewayID) {
-	var told sync.WaitGroup
-	defer told.Wait()
-	for _, id := range f.gateways.Known() {
-		if id != self {
-			told.Go(func() { f.SayFarewellTo(ctx, id, self) })
-		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/internal/events"
+	"github.com/turnout-mqtt/turnout/node/internal/legacy"
 	"github.com/turnout-mqtt/turnout/node/internal/locator"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer"
@@ -81,10 +82,11 @@ func New(tables *fsm.Tables, drain func()) *Fleet {
 	return Build(Options{Tables: tables, Mux: rpc.Mux{}, Drain: drain, Alarms: func() []peer.Alarm { return nil }})
 }
 
-// Calls returns what [Build] adds to Options.Mux.
+// Calls returns what [Build] adds to Options.Mux, and the calls of a gateway that stops.
 func (f *Fleet) Calls() map[string]peer.Call {
 	mux := rpc.Mux{}
 	f.serveCalls(mux)
+	f.stops.Serve(mux)
 	return mux
 }
 
@@ -113,3 +115,35 @@ func (f *Fleet) UseDirectory(d Directory) { f.locator.Directory = d }
 
 // TellUpgrades sets Options.Upgrading.
 func (f *Fleet) TellUpgrades(excuses func(fsm.GatewayID) bool) { f.locator.Upgrading = excuses }
+
+// These names have moved to the internal package legacy.
+type (
+	Takeover    = legacy.Takeover
+	Successions = legacy.Successions
+
+	stopHandlers = legacy.StopHandlers
+)
+
+// NewTakeover returns a Takeover that works once its method Connect was called.
+func NewTakeover(tables *fsm.Tables) *Takeover { return legacy.NewTakeover(tables) }
+
+// TakeDepartures sets who follows devices that left another gateway.
+func (f *Fleet) TakeDepartures(take func([]byte) error) { f.stops.Departures = take }
+
+// TakeFarewells sets who is told that another gateway stops.
+func (f *Fleet) TakeFarewells(take func(fsm.GatewayID)) { f.stops.Farewell = take }
+
+// PassDepartures passes devices that left this gateway to the first other one that takes them.
+func (f *Fleet) PassDepartures(ctx context.Context, self fsm.GatewayID, list []byte) error {
+	return convertError(legacy.PassDepartures(ctx, &f.gateways, self, list))
+}
+
+// SayFarewellTo keeps one gateway from reporting the silence of this one as a crash.
+func (f *Fleet) SayFarewellTo(ctx context.Context, id, self fsm.GatewayID) {
+	legacy.SayFarewell(ctx, &f.gateways, self, id)
+}
+
+// SayFarewell tells all other gateways that this one stops and has passed on its devices.
+func (f *Fleet) SayFarewell(ctx context.Context, self fsm.GatewayID) {
+	legacy.SayFarewell(ctx, &f.gateways, self, f.gateways.Known()...)
+}

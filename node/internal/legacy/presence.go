@@ -1,6 +1,3 @@
-// Package legacy is the protocol of fleets below feature level 6, which have no session directory. Each gateway tells
-// all others of each new session, and keeps a copy of the sessions of one neighbour in case that one crashes. From this,
-// [Presence] decides which devices are online, and reports them as the directory does.
 package legacy
 
 import (
@@ -110,18 +107,24 @@ func (p *Presence) limitDepartures() {
 	q.CountDropped(p.departures.dropOldest(q.MakeRoom(len(p.departures.order))))
 }
 
-// Elsewhere returns the function that takes in sessions that began on other gateways, or nil if nobody receives events.
+// Elsewhere returns NoteElsewhere, or nil if nobody receives events.
 func (p *Presence) Elsewhere() func([]proxy.Begun) {
 	if !p.options.Queue.On() {
 		return nil
 	}
-	return func(begun []proxy.Begun) {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		for _, b := range begun {
-			p.departures.noteMove(b.Device.Client, int64(b.At))
-			p.forgetOlderCopies(b.Device.Client, int64(b.At))
-		}
+	return p.NoteElsewhere
+}
+
+// NoteElsewhere takes in sessions that began on other gateways.
+func (p *Presence) NoteElsewhere(begun []proxy.Begun) {
+	if !p.options.Queue.On() {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, b := range begun {
+		p.departures.noteMove(b.Device.Client, int64(b.At))
+		p.forgetOlderCopies(b.Device.Client, int64(b.At))
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/turnout-mqtt/turnout/node/internal/events"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 )
 
@@ -28,13 +29,7 @@ type Neighbour struct {
 }
 
 // News is what happened to the devices of a gateway.
-type News struct {
-	Entries   []connlog.Entry // sessions that began and ended, without the texts for people
-	Last      uint64          // position to go on after
-	Gap       bool            // entries before these were lost
-	Restarted bool            // the gateway has restarted since the position
-	More      bool            // ask again at once
-}
+type News = events.DeviceNews
 
 // sessionCopy holds the sessions of another gateway.
 type sessionCopy struct {

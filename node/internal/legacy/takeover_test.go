@@ -1,19 +1,21 @@
-package fleet
+package legacy
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/proxy"
+	"github.com/turnout-mqtt/turnout/test/harness/tables"
 )
 
 // heir stands for the sessions of one gateway. It keeps what it hears of others.
@@ -51,27 +53,52 @@ func (h *heir) state() (heard []proxy.Begun, dropped int) {
 	return slices.Clone(h.heard), h.dropped
 }
 
+// town is a fleet in memory. A dead gateway never answers.
+type town struct {
+	*tables.Tables
+	calls map[fsm.GatewayID]rpc.Mux
+	dead  fsm.GatewayID
+	asked atomic.Int64
+}
+
+func newTown(t *testing.T, ids ...fsm.GatewayID) *town {
+	w := &town{Tables: tables.New(t, fsm.Policy{Kind: fsm.PolicyRefuse}), calls: map[fsm.GatewayID]rpc.Mux{}}
+	for _, id := range ids {
+		w.Write(&fsm.PutGateway{Gateway: fsm.Gateway{ID: id, Name: string(id), PeerAddress: "127.0.0.1:7400"}})
+		w.calls[id] = rpc.Mux{}
+	}
+	return w
+}
+
+func (w *town) Ask(ctx context.Context, id fsm.GatewayID, call string, request []byte) ([]byte, error) {
+	if w.asked.Add(1); id == w.dead {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	if len(request) > peer.MaxCallRequest {
+		return nil, errors.New("too large")
+	}
+	reply, err := w.calls[id][call](ctx, request)
+	if len(reply) > peer.MaxCallReply {
+		return nil, errors.New("too large")
+	}
+	return reply, err
+}
+
 // takeovers runs a Takeover on each gateway of a town until the test ends.
 func takeovers(t *testing.T, w *town, level fsm.Features) map[fsm.GatewayID]*heir {
-	b, err := fsm.Encode(&fsm.RaiseFeatures{Level: level})
-	if err != nil {
-		t.Fatal(err)
+	if level > w.Topology().Features {
+		w.Write(&fsm.RaiseFeatures{Level: level})
 	}
-	w.tables.Apply(&raft.Log{Index: 100, Type: raft.LogCommand, Data: b})
 	heirs := map[fsm.GatewayID]*heir{}
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	for id := range w.halls {
+	for id := range w.calls {
 		h := &heir{begun: make(chan []proxy.Begun, 8)}
 		heirs[id] = h
-		x := NewTakeover(w.tables)
-		x.Connect(street{w}, func() fsm.GatewayID { return id }, h)
-		calls := map[string]peer.Call{}
-		maps.Copy(calls, w.calls[id])
-		maps.Copy(calls, x.Calls())
-		w.mu.Lock()
-		w.calls[id] = calls
-		w.mu.Unlock()
+		x := NewTakeover(w.Tables.Tables)
+		x.Connect(w, func() fsm.GatewayID { return id }, h)
+		maps.Copy(w.calls[id], x.Calls())
 		defer running.Go(func() { x.Run(ctx) }) // when all can be asked
 	}
 	t.Cleanup(func() { cancel(); running.Wait() })
@@ -109,7 +136,7 @@ func TestBegunReachesAll(t *testing.T) {
 func TestBegunIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTown(t, "a", "b", "c")
-		w.dead["c"] = nil
+		w.dead = "c"
 		heirs := takeovers(t, w, fsm.FeaturesSecond)
 		const batches = 2 * maxWaiting / maxBegun
 		for range batches {
@@ -130,10 +157,31 @@ func TestOlderReleasesAreNotAsked(t *testing.T) {
 		heirs := takeovers(t, w, fsm.FeaturesFirst)
 		heirs["a"].begun <- begun(1)
 		time.Sleep(3 * time.Second)
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		if len(w.asked) > 0 {
-			t.Errorf("%v", w.asked)
+		if n := w.asked.Load(); n > 0 {
+			t.Errorf("%d calls", n)
+		}
+	})
+}
+
+// TestDeparturesGoToTheFirstTaker skips this gateway, a silent one, one without a webhook and one that stops too.
+func TestDeparturesGoToTheFirstTaker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTown(t, "a", "b", "c", "d", "e", "f")
+		w.dead = "b"
+		var takers []fsm.GatewayID
+		handlers := map[fsm.GatewayID]*StopHandlers{}
+		for id, mux := range w.calls {
+			handlers[id] = &StopHandlers{Departures: func([]byte) error { takers = append(takers, id); return nil }}
+			handlers[id].Serve(mux)
+		}
+		handlers["c"].Departures, handlers["d"].Departures = nil, func([]byte) error { return errors.New("stopping") }
+		g := &rpc.Gateways{Tables: w.Tables.Tables, Asker: w}
+		if err := PassDepartures(t.Context(), g, "a", []byte("[]")); err != nil || !slices.Equal(takers, []fsm.GatewayID{"e"}) {
+			t.Errorf("taken by %v: %v", takers, err)
+		}
+		g.Tables = newTown(t, "a").Tables.Tables
+		if err := PassDepartures(t.Context(), g, "a", []byte("[]")); !errors.Is(err, rpc.ErrUnreachable) {
+			t.Errorf("alone: %v", err)
 		}
 	})
 }

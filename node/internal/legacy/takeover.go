@@ -1,16 +1,16 @@
-package fleet
+package legacy
 
 import (
 	"context"
 	"encoding/binary"
 	"iter"
+	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
-	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/proxy"
 )
 
@@ -38,8 +38,7 @@ type Successions interface {
 	NoticesDropped(n int)
 }
 
-// Takeover tells the other gateways which sessions began here, and answers them. What it sends does not depend on the number of sessions that exist.
-// It runs only while the fleet contains a release without the session directory.
+// Takeover tells the other gateways which sessions began here, and answers their notices.
 type Takeover struct {
 	gateways rpc.Gateways
 	self     func() fsm.GatewayID
@@ -47,11 +46,11 @@ type Takeover struct {
 
 	running sync.WaitGroup // one for each gateway that is being told something
 	mu      sync.Mutex     // guards what follows
-	others  map[fsm.GatewayID]*listener
+	others  map[fsm.GatewayID]*outbox
 }
 
-// listener is another gateway.
-type listener struct {
+// outbox holds the notices for one other gateway.
+type outbox struct {
 	waiting []proxy.Begun
 	busy    bool      // a goroutine is sending
 	told    time.Time // the last call
@@ -70,18 +69,18 @@ type begunReply struct {
 	Tenants []fsm.Tenant `cbor:"3,keyasint,omitempty"`
 }
 
-// NewTakeover returns a Takeover. [Takeover.Connect] must be called before [Takeover.Run], and before the peer opens.
+// NewTakeover returns a Takeover that works once [Takeover.Connect] was called.
 func NewTakeover(tables *fsm.Tables) *Takeover {
-	return &Takeover{gateways: rpc.Gateways{Tables: tables}, others: map[fsm.GatewayID]*listener{}}
+	return &Takeover{gateways: rpc.Gateways{Tables: tables}, others: map[fsm.GatewayID]*outbox{}}
 }
 
 // Connect sets how other gateways are reached, which gateway this is, and where its sessions are.
-func (t *Takeover) Connect(asker Asker, self func() fsm.GatewayID, sessions Successions) {
+func (t *Takeover) Connect(asker rpc.Asker, self func() fsm.GatewayID, sessions Successions) {
 	t.gateways.Asker, t.self, t.sessions = asker, self, sessions
 }
 
 // Calls returns what other gateways may ask this one.
-func (t *Takeover) Calls() map[string]peer.Call {
+func (t *Takeover) Calls() rpc.Mux {
 	mux := rpc.Mux{}
 	begunCall.Serve(mux, t.answerBegun)
 	return mux
@@ -102,9 +101,9 @@ func (t *Takeover) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case batch := <-t.sessions.Begun():
-			t.tell(ctx, batch)
+			t.queueNotices(ctx, batch)
 		case <-hello.C:
-			t.tell(ctx, nil)
+			t.queueNotices(ctx, nil)
 		}
 	}
 }
@@ -113,9 +112,9 @@ func (t *Takeover) Run(ctx context.Context) {
 // has answered or failed.
 func (t *Takeover) Repeat(ctx context.Context, sessions iter.Seq[proxy.Begun]) {
 	list := slices.Collect(sessions)
-	rpc.Each(ctx, t.gateways.Known(), func(ctx context.Context, id fsm.GatewayID) error {
+	rpc.Each(ctx, removeSelf(t.gateways.Known(), t.self()), func(ctx context.Context, id fsm.GatewayID) error {
 		for batch := range slices.Chunk(list, maxBegun) {
-			if id == t.self() || !t.sendBatch(ctx, id, batch) {
+			if !t.sendBatch(ctx, id, batch) {
 				break
 			}
 		}
@@ -123,28 +122,19 @@ func (t *Takeover) Repeat(ctx context.Context, sessions iter.Seq[proxy.Begun]) {
 	})
 }
 
-// tell queues a batch for every other gateway. An empty one only goes to gateways that were not told anything for a while.
-func (t *Takeover) tell(ctx context.Context, batch []proxy.Begun) {
-	topo := t.gateways.Tables.Topology()
-	if topo.Features < fsm.FeaturesSecond {
+// queueNotices queues a batch for every other gateway. An empty one only goes to those that were not called for a while.
+func (t *Takeover) queueNotices(ctx context.Context, batch []proxy.Begun) {
+	if t.gateways.Tables.Topology().Features < fsm.FeaturesSecond {
 		return // older releases do not know the call
 	}
+	ids := removeSelf(t.gateways.Known(), t.self())
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for id := range t.others {
-		if _, ok := topo.Gateway(id); !ok {
-			delete(t.others, id)
-		}
-	}
-	self := t.self()
-	for i := range topo.Gateways {
-		id := topo.Gateways[i].ID
-		if id == self {
-			continue
-		}
+	maps.DeleteFunc(t.others, func(id fsm.GatewayID, _ *outbox) bool { return !slices.Contains(ids, id) })
+	for _, id := range ids {
 		other := t.others[id]
 		if other == nil {
-			other = &listener{}
+			other = &outbox{}
 			t.others[id] = other
 		}
 		if len(other.waiting)+len(batch) > maxWaiting {
@@ -154,13 +144,13 @@ func (t *Takeover) tell(ctx context.Context, batch []proxy.Begun) {
 		other.waiting = append(other.waiting, batch...)
 		if !other.busy && (len(batch) > 0 || time.Since(other.told) > helloRefresh) {
 			other.busy = true
-			t.running.Go(func() { t.send(ctx, id, other) })
+			t.running.Go(func() { t.sendWaiting(ctx, id, other) })
 		}
 	}
 }
 
-// send tells one gateway everything that waits for it. What it does not take after begunTries is dropped.
-func (t *Takeover) send(ctx context.Context, id fsm.GatewayID, other *listener) {
+// sendWaiting empties the outbox of one gateway. It drops a batch after begunTries failed calls.
+func (t *Takeover) sendWaiting(ctx context.Context, id fsm.GatewayID, other *outbox) {
 	for {
 		t.mu.Lock()
 		n := min(len(other.waiting), maxBegun)
