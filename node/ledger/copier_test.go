@@ -100,3 +100,19 @@ func TestHoldEndsWithoutItsGateway(t *testing.T) {
 		}
 	})
 }
+
+func TestFailedCopyIsNotRepeatedAfterTheDeviceHasLeft(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.publish(values{"config": "1"})
+		w.slowDown(west, down)
+		w.arrive(east)
+		w.Write(&fsm.NoteSessions{Changes: []fsm.SessionChange{connectAt(west)}}) // through another gateway
+		w.slowDown(west, 0)
+		w.settle()
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if len(w.stored[east]) > 0 {
+			w.t.Errorf("the broker that the device has left got %v", w.stored[east])
+		}
+	})
+}

@@ -1,0 +1,106 @@
+package ledger
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+// isHeld reports whether a publish for the pump has to wait. It gives up long before a hold ends by itself.
+func (w *world) isHeld(retain bool) bool {
+	ctx, cancel := context.WithTimeout(w.t.Context(), holdLease/10)
+	defer cancel()
+	_, done, err := w.fence.BeginPublish(ctx, pump.Key, retain)
+	if err == nil {
+		done()
+	}
+	return err != nil
+}
+
+// The old broker stores the value either while the copy waits for it, or after the copy has stopped waiting.
+func TestCopyWaitsForRetainedPublishesInFlight(t *testing.T) {
+	for _, delay := range []time.Duration{holdWait / 2, 2 * holdWait} {
+		simulate(t, func(w *world) {
+			w.publish(values{"config": "1"})
+			at, done, _ := w.fence.BeginPublish(w.t.Context(), pump.Key, true)
+			time.AfterFunc(delay, func() {
+				w.store(at, values{"config": "2"})
+				done()
+			})
+			w.arrive(east)
+			w.wantRetained(fsm.RetainedCopied, values{"config": "2"})
+		})
+	}
+}
+
+func TestCopyHoldsOnlyRetainedMessagesAndOnlyUntilTheSwitch(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.Prepare(w.t.Context(), pump, east)
+		if retained, other := w.isHeld(true), w.isHeld(false); !retained || other {
+			w.t.Errorf("before the switch: retained messages wait %v, others %v", retained, other)
+		}
+		if err := w.Switch(w.t.Context(), connectAt(east)); err != nil || w.isHeld(true) {
+			w.t.Errorf("retained messages wait after the switch (%v)", err)
+		}
+	})
+}
+
+func TestHeldPublishOutlastsASecondCopy(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.fence.applyOrder(order{Key: pump.Key, Hold: 1})
+		held := make(chan bool)
+		go func() { held <- w.isHeld(true) }()
+		synctest.Wait()
+		w.fence.applyOrder(order{Key: pump.Key, Hold: 2})
+		w.fence.applyOrder(order{Key: pump.Key, Hold: 2, Release: true})
+		if <-held {
+			w.t.Error("the publish still waits for the first copy")
+		}
+	})
+}
+
+func TestCleanSessionAttractsOnlyRetainedMessages(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.Note(fsm.SessionChange{Owner: pump, At: west, Connect: true, Clean: true}, nil)
+		w.settle()
+		for retain, want := range map[bool]fsm.Place{true: west, false: {}} {
+			if at, _, err := w.fence.BeginPublish(w.t.Context(), pump.Key, retain); at != want || err != nil {
+				w.t.Errorf("retain %v: the place is %v (%v), want %v", retain, at, err, want)
+			}
+		}
+	})
+}
+
+func TestSwitchWaitsForLaggingTables(t *testing.T) {
+	simulate(t, func(w *world) {
+		lagging := newWorld(w.t)
+		defer lagging.Close()
+		w.fence = lagging.fence
+		if err := w.Switch(w.t.Context(), connectAt(east)); !errors.Is(err, errUnconfirmed) {
+			w.t.Fatalf("while a gateway still publishes to the old place: %v", err)
+		}
+		time.AfterFunc(callWait/2, func() { lagging.Note(connectAt(east), nil) })
+		if err := w.Switch(w.t.Context(), connectAt(east)); err != nil {
+			w.t.Fatalf("after it has caught up: %v", err)
+		}
+	})
+}
+
+func TestBusyDeviceFailsOnlyItsOwnSwitch(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.Bind("meter", "west", "n")
+		_, done, _ := w.fence.BeginPublish(w.t.Context(), pump.Key, false)
+		defer done()
+		meter, result := connectAt(east), make(chan error)
+		meter.Owner = fsm.SessionOwner{Key: "meter"}
+		go func() { result <- w.Switch(w.t.Context(), meter) }()
+		busy := w.Switch(w.t.Context(), connectAt(east))
+		if idle := <-result; !errors.Is(busy, errUnconfirmed) || idle != nil || w.calls.Load() != 1 {
+			w.t.Errorf("the busy device: %v; the idle one: %v; %d calls", busy, idle, w.calls.Load())
+		}
+	})
+}

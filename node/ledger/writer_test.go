@@ -1,0 +1,53 @@
+package ledger
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+func TestCloseWritesQueuedNotes(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.Note(connectAt(east), nil)
+		if w.Close(); w.settle().At != east {
+			w.t.Error("the last note is lost")
+		}
+	})
+}
+
+// The UNSUBSCRIBE does not fit into the batch of its SUBSCRIBE, and that batch fails at first.
+func TestFailedBatchKeepsItsTurn(t *testing.T) {
+	simulate(t, func(w *world) {
+		var others fsm.Bind
+		for i := range fsm.MaxBatch {
+			key := fsm.DeviceKey(fmt.Sprint(i))
+			others.Bindings = append(others.Bindings, fsm.Binding{Key: key, Cluster: west.Cluster, Node: west.Node})
+		}
+		w.Write(&others)
+		w.Refuse(fsm.ErrNoLeader)
+		w.beginSession(pump, fsm.Subscription{Filter: "a"})
+		for _, b := range others.Bindings {
+			w.Note(fsm.SessionChange{Owner: fsm.SessionOwner{Key: b.Key}, At: east, Connect: true}, nil)
+		}
+		w.Note(fsm.SessionChange{Owner: pump, At: west, Unsubscribe: []string{"a"}}, nil)
+		time.Sleep(retryPause / 2)
+		w.Refuse(nil)
+		w.settle()
+		if list, complete := w.Subscriptions(pump); len(list) > 0 || !complete {
+			w.t.Errorf("%v, complete %v", list, complete)
+		}
+	})
+}
+
+func TestSubscribeOfAnOldConnectionDoesNotCount(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.Note(fsm.SessionChange{Owner: pump, At: east, Connect: true, Reset: true}, nil)
+		w.Note(fsm.SessionChange{Owner: pump, At: west, Subscribe: []fsm.Subscription{{Filter: "a"}}}, nil)
+		w.settle()
+		if list, _ := w.Subscriptions(pump); len(list) > 0 {
+			w.t.Errorf("noted at the new place: %v", list)
+		}
+	})
+}
