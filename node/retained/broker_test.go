@@ -16,9 +16,11 @@ import (
 
 // quirks are the limits of a fakeBroker. Zero values mean no limit.
 type quirks struct {
-	queue  int    // messages that wait for one client; the oldest are dropped
-	rate   int    // retained writes in a second; the others are acknowledged and dropped
-	hidden string // a topic prefix that no client may read
+	queue     int    // messages that wait for one client; the oldest are dropped
+	rate      int    // retained writes in a second; the others are acknowledged and dropped
+	hidden    string // a topic prefix that no client may read
+	refused   string // a topic prefix that no client may write
+	exactOnly bool   // a filter with a wildcard gets no retained messages
 }
 
 // fakeBroker handles retained messages as EMQX 5.8 does: it sends them some time after the SUBACK, and a live message
@@ -30,6 +32,8 @@ type fakeBroker struct {
 	clients []*fakeClient
 	second  int64 // in which the broker has stored `writes` messages
 	writes  int
+
+	afterPublish func(topic string) // runs under mu; may be nil
 }
 
 type fakeClient struct {
@@ -94,8 +98,15 @@ func (b *fakeBroker) handlePacket(c *fakeClient, h packet.Header, body []byte) {
 		c.out <- []byte{byte(mqtt.CONNACK) << 4, 3, 0, 0, 0}
 	case mqtt.PUBLISH:
 		p, _ := packet.ParsePublish(h, body, mqtt.V5)
+		if b.refused != "" && strings.HasPrefix(string(p.Topic), b.refused) {
+			c.out <- packet.Ack{Type: mqtt.PUBACK, ID: p.ID, Codes: []byte{mqtt.CodeNotAuthorized}}.Append(nil, mqtt.V5)
+			return
+		}
 		if b.publish(p); p.QoS > 0 {
 			c.out <- mqtt.AppendAck(nil, mqtt.PUBACK, p.ID)
+		}
+		if b.afterPublish != nil {
+			b.afterPublish(string(p.Topic))
 		}
 	case mqtt.SUBSCRIBE, mqtt.UNSUBSCRIBE:
 		r, _ := packet.ParseRequest(h, body, mqtt.V5)
@@ -130,7 +141,7 @@ func (b *fakeBroker) publish(p packet.Publish) {
 
 func (b *fakeBroker) queueRetained(c *fakeClient, filter string) {
 	topics := []string{filter}
-	if hasWildcard(filter) {
+	if hasWildcard(filter) && !b.exactOnly {
 		topics = slices.Collect(maps.Keys(b.values))
 	}
 	for _, topic := range topics {
