@@ -82,6 +82,12 @@ func TestNoDeletionWithoutProof(t *testing.T) {
 			w.shorten(&w.carrier.timing.giveUp)
 			return fsm.CarryNotEmpty
 		},
+		"the marker returns with QoS 0": func(w *world, _, _, west *peer, marker []byte) fsm.CarryOutcome {
+			head, _ := mqtt.ParsePublishHead(marker)
+			west.send(mqtt.AppendPublish(nil, w.connect.Version, mqtt.Publish{Topic: head.Topic, Payload: head.Payload}))
+			w.shorten(&w.carrier.timing.giveUp)
+			return fsm.CarryNotEmpty
+		},
 		"the session has moved on": func(w *world, _, _, west *peer, marker []byte) fsm.CarryOutcome {
 			w.Note(fsm.SessionChange{Owner: pump, At: w.place("north"), Connect: true}, nil)
 			west.returnMarker(marker)
