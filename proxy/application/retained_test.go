@@ -29,6 +29,9 @@ func TestCopiedRetainedMessageComesOnlyFromNewBroker(t *testing.T) {
 		value := packet.Publish{Topic: []byte("devices/e/config"), Payload: []byte("v"), Retain: true}
 		w.east.link().send(&value)
 		app.expectMessage("v") // it is the only copy so far
+		note(fsm.SessionChange{At: west, Left: east, Retained: fsm.RetainedFailed})
+		w.east.link().send(&value)
+		app.expectMessage("v")
 
 		note(fsm.SessionChange{At: west, Left: east, Outcome: fsm.CarryDone, Retained: fsm.RetainedCopied})
 		w.east.link().send(&value)

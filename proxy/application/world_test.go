@@ -33,6 +33,8 @@ type world struct {
 	openRoutes atomic.Int64
 	cut        atomic.Bool // gateways cannot ask each other
 	peers      []*peer
+
+	retainedRoutes atomic.Int64 // routes that were asked for a retained message
 }
 
 func runWorld(t *testing.T, test func(*testing.T, *world)) {
@@ -97,7 +99,12 @@ func (w *world) DeviceKey(topic string) fsm.DeviceKey {
 	return ""
 }
 
-func (w *world) Route(ctx context.Context, topic string, _ bool, among []fsm.ClusterName) ([]fsm.Leg, func(), error) {
+func (w *world) Route(
+	ctx context.Context, topic string, retain bool, among []fsm.ClusterName,
+) ([]fsm.Leg, func(), error) {
+	if retain {
+		w.retainedRoutes.Add(1)
+	}
 	key, legs := w.DeviceKey(topic), w.Topology().LegsOf(among)
 	switch device, found := w.Device(key); {
 	case topic == "all":
