@@ -206,3 +206,13 @@ func TestAbandonedSearchIsIncomplete(t *testing.T) {
 		time.Sleep(time.Hour) // lets the searches end
 	})
 }
+
+func TestStrayIsKnownBeforeTheNextPoll(t *testing.T) {
+	for _, phase := range []time.Duration{100 * time.Millisecond, 300 * time.Millisecond} {
+		play(t, func(w *world) {
+			time.Sleep(settleTime + phase)
+			w.connect(1, "a", "a", "west/w2")
+			w.expect("devices/a/cmd", "west/w2")
+		})
+	}
+}
