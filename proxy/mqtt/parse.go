@@ -24,7 +24,8 @@ func ParseConnect(packet []byte, strict bool) (Connect, error) {
 		return Connect{}, newParseError(ReasonBadLength, 0, 0, "packet differs from its announced length")
 	}
 	_, n := wire.ReadVarint(packet[1:])
-	p := connectParser{Cursor: wire.Cursor{Rest: packet[1+n:]}, strict: strict}
+	var p connectParser
+	p.Rest, p.strict = packet[1+n:], strict
 	p.c.ReceiveMaximum = 65535
 	p.c.RequestProblemInfo = true
 	if err := p.variableHeader(packet[:1+n]); err != nil {
@@ -236,8 +237,8 @@ func (p *connectParser) connectProperties() *ParseError {
 	c.Properties = list
 	var seen uint64
 	for in := (wire.Cursor{Rest: list}); len(in.Rest) > 0; {
-		prop, err := p.takeProperty(&in, &seen, connectProperties)
-		if err != nil {
+		prop := in.TakeProperty()
+		if err := p.admitProperty(&prop, in.Failed, &seen, connectProperties); err != nil {
 			return err
 		}
 		switch prop.ID {
@@ -274,8 +275,8 @@ func (p *connectParser) willProperties() *ParseError {
 	p.c.Will.Properties = list
 	var seen uint64
 	for in := (wire.Cursor{Rest: list}); len(in.Rest) > 0; {
-		prop, err := p.takeProperty(&in, &seen, willProperties)
-		if err != nil {
+		prop := in.TakeProperty()
+		if err := p.admitProperty(&prop, in.Failed, &seen, willProperties); err != nil {
 			return err
 		}
 		if prop.ID == propWillDelay {
@@ -297,30 +298,29 @@ func (p *connectParser) takeList() (Properties, *ParseError) {
 	return list, nil
 }
 
-// takeProperty reads one property of a list; with strict it also holds it
-// against allowed, and against those seen before.
-func (p *connectParser) takeProperty(in *wire.Cursor, seen *uint64, allowed uint64) (wire.Property, *ParseError) {
-	prop := in.TakeProperty()
-	if in.Failed {
-		return prop, p.malformed("property is unknown or runs past its list")
+// admitProperty refuses a property that could not be read. With strict it also
+// checks it against allowed, and against those seen before.
+func (p *connectParser) admitProperty(prop *wire.Property, unreadable bool, seen *uint64, allowed uint64) *ParseError {
+	if unreadable {
+		return p.malformed("property is unknown or runs past its list")
 	}
 	bit := uint64(1) << prop.ID
 	if p.strict {
 		if allowed&bit == 0 {
-			return prop, p.malformed("property of another packet")
+			return p.malformed("property of another packet")
 		}
 		if *seen&bit != 0 && prop.ID != propUser {
-			return prop, p.protocolError("property stands twice")
+			return p.protocolError("property stands twice")
 		}
 		if err := p.checkProperty(prop); err != nil {
-			return prop, err
+			return err
 		}
 	}
 	*seen |= bit
-	return prop, nil
+	return nil
 }
 
-func (p *connectParser) checkProperty(prop wire.Property) *ParseError {
+func (p *connectParser) checkProperty(prop *wire.Property) *ParseError {
 	switch {
 	case prop.Kind == wire.KindByte && prop.Number > 1:
 		return p.protocolError("property must be 0 or 1")
