@@ -69,7 +69,7 @@ var rooms = map[string]room{
 	"node/outage":        {[]string{"fsm", "node/peer", "proxy/health"}, "it judges what gateways report, and dials nothing"},
 	"node/traffic":       {[]string{"proxy/session"}, "it reads the counters of one gateway; fleet merges the rankings"},
 	"node/series":        {[]string{"node/transit"}, "numbers over time, whatever they count"},
-	"node/webhook":       {[]string{"node/transit", "proxy", "node/internal/legacy", "node/signedhttp", "fsm", "node/directory", "node/peer/durable"}, "it queues and sends events; others decide what to report"},
+	"node/webhook":       {[]string{"node/internal/sleep", "node/transit", "proxy", "node/internal/legacy", "node/signedhttp", "fsm", "node/directory", "node/peer/durable"}, "it queues and sends events; others decide what to report"},
 	"node/registry":      {[]string{"fsm", "node/signedhttp", "proxy", "proxy/route"}, "it asks one program about devices and signs as the webhook does; what follows from an answer is decided in proxy"},
 	"node/signedhttp":    {[]string{"node/peer/durable", "proxy/textfile"}, "signed requests, whatever they say"},
 	"node/upgrade":       {[]string{"api/client", "proxy/listen"}, "processes and sockets; sessions and tables are opaque to it"},
@@ -114,7 +114,7 @@ var rooms = map[string]room{
 	"test/harness/stub":   {[]string{"fsm"}, "servers that speak as the spec of a cluster says, for the tests of discovery and channels"},
 	"test/harness/await":  {nil, "how tests wait, whatever for"},
 
-	"node/internal/legacy":          {[]string{"node/internal/events", "node/internal/rpc", "node/peer", "node/transit", "proxy/session", "fsm", "node/directory", "proxy", "proxy/connlog"}, "it goes away with feature level 5, so the webhook and the fleet are behind interfaces"},
+	"node/internal/legacy":          {[]string{"node/internal/sleep", "node/internal/events", "node/internal/rpc", "node/peer", "node/transit", "proxy/session", "fsm", "node/directory", "proxy", "proxy/connlog"}, "it goes away with feature level 5, so the webhook and the fleet are behind interfaces"},
 	"node/internal/sleep":           {nil, "ground floor: a pause that a context interrupts"},
 	"node/internal/duty":            {[]string{"fsm", "api/client", "node/internal/sleep", "node/peer/backup", "node/peer/durable", "proxy", "proxy/route"}, "it proposes commands and writes backups; node decides when this gateway leads"},
 	"node/internal/autotls":         {[]string{"fsm", "api", "api/client", "node/internal/sleep", "node/invite", "node/peer", "node/peer/credentials", "node/peer/datadir", "node/peer/durable", "node/internal/rpc"}, "it joins the authority to the peer and the admin API, and knows no devices"},

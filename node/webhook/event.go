@@ -15,13 +15,14 @@ const (
 	offline = "turnout.device.offline"
 )
 
-// event waits to be sent.
+// event waits to be sent. Its exported fields go into queueFile, and to the next process of an upgrade. Its texts reach
+// the receiver as JSON anyway, so JSON loses nothing.
 type event struct {
-	kind    string
+	ID      string           `json:"id"` // empty until the event leaves this process
+	Type    string           `json:"type"`
+	Device  directory.Device `json:"device"`            // of an event about a gateway, only At is set
+	Gateway *gatewayData     `json:"gateway,omitempty"` // nil: the event is about a device
 	number  uint64           // 0 before it is queued
-	savedID string           // from an earlier process
-	device  directory.Device // of an event about a gateway, only At is set
-	about   *gatewayData     // nil: the event is about a device
 }
 
 // cloudEvent is an event in the JSON format of CloudEvents 1.0.
@@ -63,23 +64,23 @@ func (w *Webhook) encode(batch []event) ([]byte, error) {
 	id := w.options.Gateway()
 	out := make([]cloudEvent, len(batch))
 	for i := range batch {
-		e, d := &batch[i], &batch[i].device
+		e, d := &batch[i], &batch[i].Device
 		device := cmp.Or(string(d.Key), d.ClientID)
 		out[i] = cloudEvent{
-			SpecVersion: "1.0", ID: w.formatID(e), Source: "/turnout/gateways/" + id, Type: e.kind, Subject: formatSubject(device),
+			SpecVersion: "1.0", ID: w.formatID(e), Source: "/turnout/gateways/" + id, Type: e.Type, Subject: formatSubject(device),
 			Time: time.UnixMilli(d.At).UTC(), ContentType: "application/json",
 			Data: &eventData{
 				Device: device, ClientID: d.ClientID, Cluster: string(d.Cluster), Node: string(d.Node), Gateway: string(d.Gateway),
 				GatewayName: d.GatewayName, Reason: d.Reason, Rule: string(d.Rule),
 			},
 		}
-		if e.about != nil {
-			out[i].Subject, out[i].Data = e.about.GatewayName, e.about
+		if e.Gateway != nil {
+			out[i].Subject, out[i].Data = e.Gateway.GatewayName, e.Gateway
 		}
 	}
 	return json.Marshal(out)
 }
 
 func (w *Webhook) formatID(e *event) string {
-	return cmp.Or(e.savedID, w.epoch+"-"+strconv.FormatUint(e.number, 10))
+	return cmp.Or(e.ID, w.epoch+"-"+strconv.FormatUint(e.number, 10))
 }

@@ -11,8 +11,9 @@ type metrics struct {
 	failures prometheus.Counter
 }
 
-func newMetrics() *metrics {
-	m := &metrics{
+// registerMetrics makes the metrics, and registers them unless r is nil.
+func (w *Webhook) registerMetrics(r prometheus.Registerer) error {
+	w.metrics = metrics{
 		events: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: "turnout", Name: "webhook_events_total", Help: "Events for the webhook, by result: delivered, or dropped.",
 		}, []string{"result"}),
@@ -20,12 +21,8 @@ func newMetrics() *metrics {
 			Namespace: "turnout", Name: "webhook_failures_total", Help: "Requests that the webhook's receiver did not take. They are repeated.",
 		}),
 	}
-	m.events.WithLabelValues("delivered")
-	m.events.WithLabelValues("dropped")
-	return m
-}
-
-func (m *metrics) register(r prometheus.Registerer, w *Webhook) error {
+	w.metrics.events.WithLabelValues("delivered")
+	w.metrics.events.WithLabelValues("dropped")
 	if r == nil {
 		return nil
 	}
@@ -34,5 +31,5 @@ func (m *metrics) register(r prometheus.Registerer, w *Webhook) error {
 		defer w.mu.Unlock()
 		return float64(len(w.queue) + len(w.batch))
 	})
-	return errors.Join(r.Register(m.events), r.Register(m.failures), r.Register(waiting))
+	return errors.Join(r.Register(w.metrics.events), r.Register(w.metrics.failures), r.Register(waiting))
 }

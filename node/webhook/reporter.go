@@ -12,12 +12,12 @@ func (w *Webhook) ReportDevice(isOnline bool, d *directory.Device) uint64 {
 	if isOnline {
 		kind = online
 	}
-	return w.queueEvent(event{kind: kind, device: *d})
+	return w.queueEvent(event{Type: kind, Device: *d})
 }
 
 // ReportGateway implements directory.Reporter.
 func (w *Webhook) ReportGateway(g directory.GatewayEvent) {
-	w.queueEvent(event{kind: "turnout.gateway." + string(g.Change), device: directory.Device{At: g.At.UnixMilli()}, about: &gatewayData{
+	w.queueEvent(event{Type: "turnout.gateway." + string(g.Change), Device: directory.Device{At: g.At.UnixMilli()}, Gateway: &gatewayData{
 		Gateway: string(g.ID), GatewayName: g.Name, Devices: g.Devices, Reason: g.Reason, Before: g.Before.Truncate(time.Millisecond).UTC(),
 	}})
 }

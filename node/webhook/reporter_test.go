@@ -35,7 +35,7 @@ func TestWaitingEventsOutliveARestart(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, queueFile), []byte(`[{"id":`), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if w := start(); len(w.queue) != 1 || w.queue[0].kind != "turnout.gateway.reset" {
+		if w := start(); len(w.queue) != 1 || w.queue[0].Type != "turnout.gateway.reset" {
 			t.Errorf("after a damaged file: %v", w.queue)
 		}
 	})
@@ -48,8 +48,8 @@ func TestOverflowKeepsGatewayEvents(t *testing.T) {
 		for range 150 {
 			w.ReportDevice(true, &directory.Device{Key: "meter"})
 		}
-		if b := w.Backlog(); len(w.queue) != 100 || w.queue[0].kind != "turnout.gateway.lost" || b.Overflows == 0 || b.Room > 0 {
-			t.Errorf("%d events, first %s, backlog %+v", len(w.queue), w.queue[0].kind, b)
+		if b := w.Backlog(); len(w.queue) != 100 || w.queue[0].Type != "turnout.gateway.lost" || b.Overflows == 0 || b.Room > 0 {
+			t.Errorf("%d events, first %s, backlog %+v", len(w.queue), w.queue[0].Type, b)
 		}
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -16,21 +17,13 @@ import (
 // queueFile, in the data directory, holds the events that waited when the gateway stopped.
 const queueFile = "webhook-events"
 
-// savedEvent is an event in queueFile. Its texts reach the receiver as JSON anyway, so JSON loses nothing.
-type savedEvent struct {
-	ID      string           `json:"id"`
-	Type    string           `json:"type"`
-	Device  directory.Device `json:"device"`
-	Gateway *gatewayData     `json:"gateway,omitempty"`
-}
-
 // Open queues the events that the last process could not deliver. Call it before anything is reported, once the data
 // directory is locked.
 func (w *Webhook) Open() {
 	if !w.On() || w.options.DataDir == "" {
 		return
 	}
-	var saved []savedEvent
+	var saved []event
 	b, err := os.ReadFile(filepath.Join(w.options.DataDir, queueFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return
@@ -42,7 +35,9 @@ func (w *Webhook) Open() {
 		w.options.Logger.Error("saved events for the webhook cannot be read", "error", err)
 		saved = nil
 	}
-	w.queueSaved(saved)
+	for _, e := range saved {
+		w.queueEvent(e)
+	}
 	if now := time.Now(); err != nil || len(saved) > w.options.Config.Buffer {
 		w.ReportGateway(directory.GatewayEvent{
 			Change: directory.GatewayReset, ID: fsm.GatewayID(w.options.Gateway()), Name: w.options.Name, At: now, Before: now,
@@ -54,19 +49,13 @@ func (w *Webhook) Open() {
 	}
 }
 
-func (w *Webhook) queueSaved(saved []savedEvent) {
-	for _, e := range saved {
-		w.queueEvent(event{kind: e.Type, savedID: e.ID, device: e.Device, about: e.Gateway})
-	}
-}
-
-func (w *Webhook) exportEvents(events []event) []savedEvent {
-	saved := make([]savedEvent, len(events))
+// exportEvents returns the events of these lists with their ids.
+func (w *Webhook) exportEvents(lists ...[]event) []event {
+	events := slices.Concat(lists...)
 	for i := range events {
-		e := &events[i]
-		saved[i] = savedEvent{ID: w.formatID(e), Type: e.kind, Device: e.device, Gateway: e.about}
+		events[i].ID = w.formatID(&events[i])
 	}
-	return saved
+	return events
 }
 
 // saveQueue replaces queueFile with the events that wait now.

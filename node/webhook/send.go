@@ -12,6 +12,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/signedhttp"
 )
 
@@ -51,12 +52,10 @@ func newSender(c Config) *signedhttp.Sender {
 func (w *Webhook) send(ctx context.Context) {
 	defer w.sender.CloseIdleConnections()
 	var limits receiverLimits
-	tick := time.NewTicker(w.options.Config.BatchInterval)
-	defer tick.Stop()
-	for ctx.Err() == nil {
+	for tick := time.Tick(w.options.Config.BatchInterval); ctx.Err() == nil; {
 		select {
 		case <-ctx.Done():
-		case <-tick.C:
+		case <-tick:
 		case <-w.more:
 		}
 		w.sendAll(ctx, &limits)
@@ -122,7 +121,7 @@ func (w *Webhook) deliver(ctx context.Context, batch []event, limits *receiverLi
 		w.dropBatch(batch, err)
 		return true
 	}
-	for pause := firstPause; sleepFor(ctx, time.Until(limits.notBefore)); pause = min(2*pause, lastPause) {
+	for pause := firstPause; sleep.For(ctx, time.Until(limits.notBefore)); pause = min(2*pause, lastPause) {
 		resp, err := w.postBatch(ctx, body)
 		if resp.Status/100 == 2 {
 			w.result("")
@@ -145,18 +144,9 @@ func (w *Webhook) deliver(ctx context.Context, batch []event, limits *receiverLi
 		}
 		w.metrics.failures.Inc()
 		w.result(err.Error())
-		sleepFor(ctx, pause/2+rand.N(pause/2)) // so that not all gateways return at once
+		sleep.For(ctx, pause/2+rand.N(pause/2)) // so that not all gateways return at once
 	}
 	return false
-}
-
-// sleepFor waits for d, and returns false as soon as ctx has ended.
-func sleepFor(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
 }
 
 func (w *Webhook) dropBatch(batch []event, cause error) {

@@ -2,9 +2,9 @@ package webhook
 
 import (
 	"context"
-	"slices"
 	"time"
 
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/transit"
 )
 
@@ -14,11 +14,11 @@ const callBacklog = "webhook-backlog"
 
 // lastBacklog is what the old process leaves to its successor.
 type lastBacklog struct {
-	Events   []savedEvent `cbor:"1,keyasint,omitempty"`
-	Dropped  uint64       `cbor:"2,keyasint,omitempty"`
-	LastDrop time.Time    `cbor:"3,keyasint"`
-	Failure  string       `cbor:"4,keyasint,omitempty"`
-	Failing  time.Time    `cbor:"5,keyasint"`
+	Events   []event   `cbor:"1,keyasint,omitempty"`
+	Dropped  uint64    `cbor:"2,keyasint,omitempty"`
+	LastDrop time.Time `cbor:"3,keyasint"`
+	Failure  string    `cbor:"4,keyasint,omitempty"`
+	Failing  time.Time `cbor:"5,keyasint"`
 	legacyState
 }
 
@@ -41,10 +41,10 @@ func (w *Webhook) releaseBacklog(ctx context.Context, _ transit.None) (lastBackl
 	w.mu.Lock()
 	for w.released = true; len(w.batch) > 0 && w.failure == "" && ctx.Err() == nil; w.mu.Lock() {
 		w.mu.Unlock()
-		sleepFor(ctx, 5*time.Millisecond)
+		sleep.For(ctx, 5*time.Millisecond)
 	}
 	out := lastBacklog{
-		Events: w.exportEvents(slices.Concat(w.batch, w.queue)), Dropped: w.dropped, LastDrop: w.lastDrop,
+		Events: w.exportEvents(w.batch, w.queue), Dropped: w.dropped, LastDrop: w.lastDrop,
 		Failure: w.failure, Failing: w.failing,
 	}
 	w.mu.Unlock()
@@ -64,7 +64,9 @@ func (w *Webhook) EndHandOver(l *transit.Link) {
 }
 
 func (w *Webhook) inheritBacklog(last *lastBacklog) {
-	w.queueSaved(last.Events)
+	for _, e := range last.Events {
+		w.queueEvent(e)
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.dropped += last.Dropped; last.LastDrop.After(w.lastDrop) {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/signedhttp"
 	"github.com/turnout-mqtt/turnout/node/transit"
 	"github.com/turnout-mqtt/turnout/proxy"
@@ -48,7 +49,7 @@ type Webhook struct {
 
 	options  Options
 	host     string // of the URL, for people; the rest may be secret
-	metrics  *metrics
+	metrics  metrics
 	epoch    string // makes ids unique over restarts
 	sender   *signedhttp.Sender
 	more     chan struct{}                // a whole batch waits
@@ -69,11 +70,11 @@ type Webhook struct {
 // New reads the files that the configuration names.
 func New(o Options) (*Webhook, error) {
 	w := &Webhook{
-		options: o, metrics: newMetrics(), more: make(chan struct{}, 1), sender: newSender(o.Config),
+		options: o, more: make(chan struct{}, 1), sender: newSender(o.Config),
 		epoch: strconv.FormatInt(time.Now().UnixMicro(), 36),
 	}
 	w.attachFromOptions(o)
-	if err := w.metrics.register(o.Registerer, w); err != nil {
+	if err := w.registerMetrics(o.Registerer); err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
 	}
 	u, err := url.Parse(w.options.Config.URL)
@@ -127,7 +128,7 @@ func (w *Webhook) trimQueue(room int) (excess int) {
 	w.overflows++
 	n := min(over, len(w.queue))
 	for range n {
-		i := max(0, slices.IndexFunc(w.queue, func(e event) bool { return e.about == nil }))
+		i := max(0, slices.IndexFunc(w.queue, func(e event) bool { return e.Gateway == nil }))
 		copy(w.queue[1:], w.queue[:i])
 		w.queue[0], w.queue = event{}, w.queue[1:]
 	}
@@ -151,10 +152,8 @@ func (w *Webhook) drop(n int) {
 }
 
 const (
-	// remembered is how long the alarm about dropped events stays on.
-	remembered = 10 * time.Minute
-	// patience is how long requests fail before that is an alarm.
-	patience = time.Minute
+	dropAlarmTime = 10 * time.Minute // how long the alarm about dropped events stays on
+	failureGrace  = time.Minute      // how long requests may fail without an alarm
 )
 
 // Run sends events until ctx ends, and then what is left, for as long as goodbye.
@@ -166,18 +165,18 @@ func (w *Webhook) Run(ctx context.Context) {
 	defer running.Wait()
 	running.Go(func() { w.send(ctx) })
 	running.Go(func() { w.legacyPresence.Run(ctx) })
-	for sleepFor(ctx, time.Second) {
+	for sleep.For(ctx, time.Second) {
 		w.updateAlarm(time.Now())
 	}
 }
 
 func (w *Webhook) updateAlarm(now time.Time) {
 	w.mu.Lock()
-	if now.Sub(w.lastDrop) > remembered {
+	if now.Sub(w.lastDrop) > dropAlarmTime {
 		w.dropped = 0
 	}
 	text := ""
-	if w.failure != "" && now.Sub(w.failing) > patience || w.failure == signedhttp.ErrGone.Error() {
+	if w.failure != "" && now.Sub(w.failing) > failureGrace || w.failure == signedhttp.ErrGone.Error() {
 		text = fmt.Sprintf("%s has not taken events since %s: %s", w.host, w.failing.UTC().Format(time.RFC3339), w.failure)
 	}
 	if w.dropped > 0 {

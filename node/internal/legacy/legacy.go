@@ -8,6 +8,7 @@ package legacy
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -43,19 +44,19 @@ type Options struct {
 // Protocol connects a Presence and a Takeover to the other gateways.
 type Protocol struct {
 	*Presence
-	options  Options
+	Options
 	takeover *Takeover
 	resumed  chan struct{} // signalled after a failed upgrade
 }
 
 // New returns a Protocol. It adds its calls to o.Mux, and attaches its Presence to o.Queue.
 func New(o Options) *Protocol {
-	p := &Protocol{options: o, takeover: NewTakeover(o.Tables), resumed: make(chan struct{}, 1)}
+	p := &Protocol{Options: o, takeover: NewTakeover(o.Tables), resumed: make(chan struct{}, 1)}
 	p.takeover.Connect(o.Peer, o.Peer.ID, o.Gateway)
 	gateways := &p.takeover.gateways
 	p.Presence = NewPresence(PresenceOptions{
 		Self: func() string { return string(o.Peer.ID()) }, Name: o.Name, OfflineAfter: o.OfflineAfter, Queue: o.Queue,
-		Sessions: o.Gateway, Fleet: neighbours{o}, Recheck: p.takeover.Repeat, Logger: o.Logger,
+		Sessions: o.Gateway, Fleet: p, Recheck: p.takeover.Repeat, Logger: o.Logger,
 		Pass:        func(ctx context.Context, list []byte) error { return PassDepartures(ctx, gateways, o.Peer.ID(), list) },
 		SayFarewell: func(ctx context.Context) { SayFarewell(ctx, o.Peer, o.Peer.ID(), gateways.Known()...) },
 	})
@@ -70,9 +71,9 @@ func (p *Protocol) RunTakeovers(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	running.Go(func() { p.takeover.Run(ctx) })
-	for p.options.Transit.Await(ctx) == nil && ctx.Err() == nil {
+	for p.Transit.Await(ctx) == nil && ctx.Err() == nil {
 		p.takeover.Repeat(ctx, func(yield func(proxy.Begun) bool) {
-			for s := range p.options.Gateway.SessionTable().Scan(0, false) {
+			for s := range p.Gateway.SessionTable().Scan(0, false) {
 				if device, ok := session.HashDevice(s.Key, s.ClientID()); ok && !yield(s.Notice(device)) {
 					return
 				}
@@ -93,33 +94,27 @@ func (p *Protocol) NoteFailedUpgrade() {
 	}
 }
 
-// neighbours implements Fleet.
-type neighbours struct{ Options }
-
-// Gateways is not ok if less than half of the fleet seems to run, because this gateway may be the one that is cut off.
-func (n neighbours) Gateways() (list []Neighbour, ok bool) {
-	s := n.Peer.Status()
-	alive := map[fsm.GatewayID]bool{s.ID: true}
-	for _, m := range s.Members {
-		alive[m.ID] = alive[m.ID] || m.Alive
-	}
-	running := 0
-	for _, g := range n.Tables.Topology().Gateways { // sorted by ID
-		if alive[g.ID] = alive[g.ID] || n.Transit.Excuses(g.ID); alive[g.ID] {
+// Gateways implements Fleet. If less than half of the fleet seems to run, this gateway may be the one that is cut off.
+func (p *Protocol) Gateways() (list []Neighbour, ok bool) {
+	s, running := p.Peer.Status(), 0
+	for _, g := range p.Tables.Topology().Gateways { // sorted by ID
+		gossips := slices.ContainsFunc(s.Members, func(m peer.Member) bool { return m.ID == g.ID && m.Alive })
+		alive := gossips || g.ID == s.ID || p.Transit.Excuses(g.ID)
+		if alive {
 			running++
 		}
-		list = append(list, Neighbour{ID: string(g.ID), Name: g.Name, Alive: alive[g.ID]})
+		list = append(list, Neighbour{ID: string(g.ID), Name: g.Name, Alive: alive})
 	}
-	if n.Transit.Excuses(s.ID) { // gossip has only just started again
+	if p.Transit.Excuses(s.ID) { // gossip has only just started again
 		return list, running == len(list)
 	}
 	return list, 2*running >= len(list)
 }
 
-func (n neighbours) FollowDevices(ctx context.Context, gateway string, after uint64) (News, error) {
-	return n.Follower.FollowDevices(ctx, fsm.GatewayID(gateway), after)
+func (p *Protocol) FollowDevices(ctx context.Context, gateway string, after uint64) (News, error) {
+	return p.Follower.FollowDevices(ctx, fsm.GatewayID(gateway), after)
 }
 
-func (n neighbours) EachSession(ctx context.Context, gateway string, f func(*connlog.Entry)) error {
-	return n.Follower.EachSession(ctx, fsm.GatewayID(gateway), f)
+func (p *Protocol) EachSession(ctx context.Context, gateway string, f func(*connlog.Entry)) error {
+	return p.Follower.EachSession(ctx, fsm.GatewayID(gateway), f)
 }

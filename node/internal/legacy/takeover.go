@@ -11,11 +11,12 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/proxy"
 )
 
 // begunCall tells a gateway which sessions began on another one.
-var begunCall = rpc.Method[begunRequest, begunReply]{Name: "sessions-begun", Timeout: begunWait}
+var begunCall = rpc.Method[begunMessage, begunMessage]{Name: "sessions-begun", Timeout: begunWait}
 
 // Limits of what is on its way to one gateway.
 const (
@@ -56,17 +57,11 @@ type outbox struct {
 	told    time.Time // the last call
 }
 
-// begunRequest and begunReply hold sessions of begunBytes each.
-type begunRequest struct {
-	Now     proxy.Moment `cbor:"1,keyasint"`
-	Begun   []byte       `cbor:"2,keyasint,omitempty"`
-	Tenants []fsm.Tenant `cbor:"3,keyasint,omitempty"`
-}
-
-type begunReply struct {
-	Now     proxy.Moment `cbor:"1,keyasint"`
-	Newer   []byte       `cbor:"2,keyasint,omitempty"`
-	Tenants []fsm.Tenant `cbor:"3,keyasint,omitempty"`
+// begunMessage is a request with sessions that began, or the reply with the newer sessions of the same devices.
+type begunMessage struct {
+	Now      proxy.Moment `cbor:"1,keyasint"`
+	Sessions []byte       `cbor:"2,keyasint,omitempty"` // of begunBytes each
+	Tenants  []fsm.Tenant `cbor:"3,keyasint,omitempty"`
 }
 
 // NewTakeover returns a Takeover that works once [Takeover.Connect] was called.
@@ -86,23 +81,20 @@ func (t *Takeover) Calls() rpc.Mux {
 	return mux
 }
 
-func (t *Takeover) answerBegun(_ context.Context, r begunRequest) (begunReply, error) {
-	newer := t.sessions.TakeOver(r.Now, decodeBegun(r.Begun, r.Tenants))
-	return begunReply{Now: t.sessions.Now(), Newer: encodeBegun(newer), Tenants: t.listTenants(newer)}, nil
+func (t *Takeover) answerBegun(_ context.Context, m begunMessage) (begunMessage, error) {
+	return t.encodeSessions(t.sessions.TakeOver(m.Now, m.decodeSessions())), nil
 }
 
 // Run tells the other gateways until ctx ends.
 func (t *Takeover) Run(ctx context.Context) {
 	defer t.running.Wait()
-	hello := time.NewTicker(begunWait)
-	defer hello.Stop()
-	for {
+	for hello := time.Tick(begunWait); ; {
 		select {
 		case <-ctx.Done():
 			return
 		case batch := <-t.sessions.Begun():
 			t.queueNotices(ctx, batch)
-		case <-hello.C:
+		case <-hello:
 			t.queueNotices(ctx, nil)
 		}
 	}
@@ -172,38 +164,26 @@ func (t *Takeover) sendWaiting(ctx context.Context, id fsm.GatewayID, other *out
 }
 
 func (t *Takeover) sendBatch(ctx context.Context, id fsm.GatewayID, batch []proxy.Begun) bool {
-	sessions, tenants := encodeBegun(batch), t.listTenants(batch)
 	for range begunTries {
-		r, err := begunCall.Ask(ctx, &t.gateways, id, begunRequest{Now: t.sessions.Now(), Begun: sessions, Tenants: tenants})
-		if err == nil {
-			t.sessions.TakeOver(r.Now, decodeBegun(r.Newer, r.Tenants))
+		if m, err := begunCall.Ask(ctx, &t.gateways, id, t.encodeSessions(batch)); err == nil {
+			t.sessions.TakeOver(m.Now, m.decodeSessions())
 			return true
 		}
-		select {
-		case <-ctx.Done():
-			return false
-		case <-time.After(begunPause):
+		if !sleep.For(ctx, begunPause) {
+			break
 		}
 	}
 	return false
 }
 
-// listTenants returns the tenants of sessions. Without routing rules they tell nothing apart, so they are not sent.
-func (t *Takeover) listTenants(list []proxy.Begun) []fsm.Tenant {
-	if len(t.gateways.Tables.Topology().Rules.List()) == 0 {
-		return nil
-	}
-	tenants := make([]fsm.Tenant, len(list))
-	for i := range list {
-		tenants[i] = list[i].Tenant
-	}
-	return tenants
-}
-
-func encodeBegun(list []proxy.Begun) []byte {
+func (t *Takeover) encodeSessions(list []proxy.Begun) begunMessage {
 	b := make([]byte, 0, begunBytes*len(list))
-	for i := range list {
-		s := &list[i]
+	var tenants []fsm.Tenant
+	hasRules := len(t.gateways.Tables.Topology().Rules.List()) > 0 // without rules, tenants tell nothing apart
+	for _, s := range list {
+		if hasRules {
+			tenants = append(tenants, s.Tenant)
+		}
 		b = binary.BigEndian.AppendUint64(b, s.Device.Key)
 		b = binary.BigEndian.AppendUint64(b, s.Device.Client)
 		b = binary.BigEndian.AppendUint64(b, uint64(s.At))
@@ -214,19 +194,19 @@ func encodeBegun(list []proxy.Begun) []byte {
 		}
 		b = append(b, clean)
 	}
-	return b
+	return begunMessage{Now: t.sessions.Now(), Sessions: b, Tenants: tenants}
 }
 
-func decodeBegun(b []byte, tenants []fsm.Tenant) []proxy.Begun {
-	list := make([]proxy.Begun, 0, len(b)/begunBytes)
-	for ; len(b) >= begunBytes; b = b[begunBytes:] {
+func (m *begunMessage) decodeSessions() []proxy.Begun {
+	list := make([]proxy.Begun, 0, len(m.Sessions)/begunBytes)
+	for b := m.Sessions; len(b) >= begunBytes; b = b[begunBytes:] {
 		list = append(list, proxy.Begun{
 			Device: proxy.DeviceHash{Key: binary.BigEndian.Uint64(b), Client: binary.BigEndian.Uint64(b[8:])},
 			At:     proxy.Moment(binary.BigEndian.Uint64(b[16:])), Node: fsm.NodeID(binary.BigEndian.Uint32(b[24:])), Clean: b[28] != 0,
 		})
 	}
-	for i := range min(len(list), len(tenants)) {
-		list[i].Tenant = tenants[i]
+	for i := range min(len(list), len(m.Tenants)) {
+		list[i].Tenant = m.Tenants[i]
 	}
 	return list
 }

@@ -2,6 +2,7 @@ package legacy
 
 import (
 	"context"
+	"encoding/hex"
 	"errors"
 	"maps"
 	"slices"
@@ -184,4 +185,29 @@ func TestDeparturesGoToTheFirstTaker(t *testing.T) {
 			t.Errorf("alone: %v", err)
 		}
 	})
+}
+
+// TestBytesOfNotices compares a request with what release 71954ad sends, without routing rules and with one.
+func TestBytesOfNotices(t *testing.T) {
+	w := newTown(t, "a", "b")
+	var got []string
+	w.calls["b"][begunCall.Name] = func(_ context.Context, request []byte) ([]byte, error) {
+		got = append(got, hex.EncodeToString(request))
+		return request, nil
+	}
+	h, list := &heir{}, begun(1)
+	list[0].Tenant = fsm.Tenant{1}
+	x := NewTakeover(w.Tables.Tables)
+	x.Connect(w, func() fsm.GatewayID { return "a" }, h)
+	x.Repeat(t.Context(), slices.Values(list))
+	w.AddCluster("west", 1)
+	w.Write(&fsm.PutRule{Rule: fsm.Rule{Name: "all", Match: fsm.RuleMatch{Listener: "tls"}, Action: fsm.RuleCluster, Cluster: "west"}})
+	x.Repeat(t.Context(), slices.Values(list))
+	want := []string{
+		"a2010502581d000000000000000080000000000000004000000000000007ffffffff01",
+		"a3010502581d000000000000000080000000000000004000000000000007ffffffff0103814e0100000000000000000000000000",
+	}
+	if heard, _ := h.state(); !slices.Equal(got, want) || !slices.Equal(heard, append(begun(1), list...)) {
+		t.Errorf("sent %q, heard %v", got, heard)
+	}
 }
