@@ -59,11 +59,11 @@ func (a *API) rankSessions(ctx context.Context, in *rankSessionsInput) (*answer[
 	if _, known := a.tables.Topology().Gateway(gateway); gateway != "" && !known {
 		return nil, unprocessable("query.gateway", "no such gateway")
 	}
-	if a.activity == nil {
+	if a.opts.Activity == nil {
 		return nil, ErrUnreachable
 	}
 	q := RankingQuery{Cluster: f.Cluster, Node: f.Node, Gateway: gateway, By: in.By, Window: window, Limit: in.Limit}
-	return list(a.tables.Index(), a.activity.RankSessions(ctx, q)), nil
+	return list(a.tables.Index(), a.opts.Activity.RankSessions(ctx, q)), nil
 }
 
 type findPresenceInput struct {
@@ -81,8 +81,8 @@ func (a *API) findPresence(ctx context.Context, in *findPresenceInput) (*answer[
 			return nil, unprocessable(fmt.Sprintf("query.keys[%d]", i), "must be 1 to 256 bytes of UTF-8")
 		}
 	}
-	if a.activity == nil {
+	if a.opts.Activity == nil {
 		return nil, ErrUnreachable
 	}
-	return list(a.tables.Index(), a.activity.FindPresence(ctx, keys)), nil
+	return list(a.tables.Index(), a.opts.Activity.FindPresence(ctx, keys)), nil
 }

@@ -50,10 +50,10 @@ func (a *API) adoptPage(ctx context.Context, in *adoptInput) (*answer[client.Ado
 	if p != nil {
 		return nil, p
 	}
-	if a.adopter == nil {
+	if a.opts.Adopter == nil {
 		return nil, unprocessable("path.cluster", "must be a cluster whose driver can list clients")
 	}
-	out, err := a.adopter.AdoptPage(ctx, c, in.Body)
+	out, err := a.opts.Adopter.AdoptPage(ctx, c, in.Body)
 	if errors.Is(err, ErrNoClientList) {
 		return nil, newProblem(http.StatusServiceUnavailable, client.CodeUnreachable, err.Error())
 	}

@@ -10,9 +10,9 @@ func (a *API) registerAlarms() {
 	register(a, RoleRead, get("list-alarms", "/v1/alarms", "Ask all gateways for the alarms that are on"),
 		func(ctx context.Context, _ *struct{}) (*answer[client.AlarmList], error) {
 			index := a.tables.Index()
-			if a.alarms == nil {
+			if a.opts.Alarms == nil {
 				return list(index, client.AlarmList{Items: []client.GatewayAlarm{}}), nil
 			}
-			return list(index, a.alarms.ListAlarms(ctx)), nil
+			return list(index, a.opts.Alarms.ListAlarms(ctx)), nil
 		})
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -82,41 +83,11 @@ type Options struct {
 
 // API is the admin API of one gateway.
 type API struct {
-	listen        listen.Func
-	config        Config
-	tables        *fsm.Tables
-	proposer      Proposer
-	gateways      Gateways
-	router        Router
-	commander     Commander
-	sessions      Sessions
-	drainer       Drainer
-	remover       Remover
-	freshness     Freshness
-	snapshots     Snapshots
-	activity      SessionActivity
-	nodeFailures  NodeFailures   // may be nil
-	fleetHealth   FleetHealth    // may be nil
-	ruleEffects   RuleEffects    // may be nil
-	alarms        Alarms         // may be nil
-	connections   ConnectionLog  // may be nil
-	events        Events         // may be nil
-	series        Series         // may be nil
-	applications  Applications   // may be nil
-	inviter       Inviter        // may be nil
-	upgrader      Upgrader       // may be nil
-	certificates  Certificates   // may be nil
-	checker       ClusterChecker // may be nil
-	adopter       Adopter        // may be nil
-	stored        StoredSessions // may be nil
-	rules         Rules          // may be nil
-	moves         Moves          // may be nil
-	checkIdentity func(string) error
-	ready         func() []string
-	log, audit    *slog.Logger
-	gatherer      prometheus.Gatherer
-	metrics       *Metrics
-	now           func() time.Time
+	opts    Options // with the defaults filled in
+	tables  *fsm.Tables
+	log     *slog.Logger
+	metrics *Metrics
+	now     func() time.Time
 
 	mux             *chi.Mux
 	huma            huma.API
@@ -133,7 +104,6 @@ type API struct {
 	endStreams      context.CancelFunc // ends life, and so the streams of events
 	lists           chan struct{}      // one for each CSV list that may be kept at once
 	spooled         atomic.Int64       // bytes of lists in temporary files
-	dataDir         string
 	bodies          bodyBudget
 	largeBodies     bodyBudget    // of the operations whose limit is above maxBodies
 	batches         chan struct{} // one for each import or removal that may be read at once; its batch takes a few times maxBatchBytes
@@ -163,9 +133,7 @@ func New(o Options) (*API, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	if o.Audit == nil {
-		o.Audit = o.Logger
-	}
+	o.Audit = cmp.Or(o.Audit, o.Logger)
 	if o.Gatherer == nil {
 		o.Gatherer = prometheus.NewRegistry()
 	}
@@ -176,21 +144,12 @@ func New(o Options) (*API, error) {
 		o.CheckIdentity = func(string) error { return nil }
 	}
 	a := &API{
-		config: o.Config, tables: o.Tables, proposer: o.Proposer, gateways: o.Gateways, router: o.Router, commander: o.Commander, sessions: o.Sessions, drainer: o.Drainer, remover: o.Remover,
-		fleetHealth: o.FleetHealth, ruleEffects: o.RuleEffects, inviter: o.Inviter, upgrader: o.Upgrader,
-		freshness: o.Freshness, snapshots: o.Snapshots, nodeFailures: o.NodeFailures, alarms: o.Alarms, connections: o.Connections, events: o.Events, stored: o.StoredSessions,
-		activity:     o.Activity,
-		adopter:      o.Adopter,
-		applications: o.Applications,
-		certificates: o.Certificates, checker: o.ClusterChecker, series: o.Series, rules: o.Rules, moves: o.Moves,
-		checkIdentity: o.CheckIdentity, ready: o.Ready, log: o.Logger, audit: o.Audit, gatherer: o.Gatherer,
-		metrics: NewMetrics(o.Registerer), now: time.Now, mux: chi.NewMux(), listen: o.Listen,
+		opts: o, tables: o.Tables, log: o.Logger, metrics: NewMetrics(o.Registerer), now: time.Now, mux: chi.NewMux(),
 		hostMustBeLocal: o.Config.TokensFile == "" && !o.Config.Insecure,
 		slots:           make(chan struct{}, maxRequests),
 		commandSlots:    make(chan struct{}, maxCommands),
 		commandBatches:  make(chan struct{}, maxCommandBatches),
 		eventStreams:    make(chan struct{}, maxEventStreams),
-		dataDir:         o.DataDir,
 		lists:           make(chan struct{}, maxLists),
 		batches:         make(chan struct{}, maxBatches),
 		failures:        rate.NewLimiter(rate.Every(time.Second), 10),

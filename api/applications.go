@@ -40,10 +40,10 @@ func (a *API) registerApplications() {
 }
 
 func (a *API) listApplications(ctx context.Context, id string) client.ApplicationList {
-	if a.applications == nil {
+	if a.opts.Applications == nil {
 		return client.ApplicationList{Items: []client.Application{}}
 	}
-	return a.applications.ListApplications(ctx, id)
+	return a.opts.Applications.ListApplications(ctx, id)
 }
 
 func (a *API) getApplication(ctx context.Context, in *ApplicationPath) (*answer[client.Application], error) {
@@ -78,9 +78,9 @@ func (a *API) removeApplication(ctx context.Context, in *removeApplicationInput)
 			return nil, err
 		}
 	}
-	confirming, ok := a.applications.(confirmingApplications)
+	confirming, ok := a.opts.Applications.(confirmingApplications)
 	if !ok {
-		a.applications.DisconnectApplication(ctx, id)
+		a.opts.Applications.DisconnectApplication(ctx, id)
 	} else if silent := confirming.DisconnectEverywhere(ctx, id); len(silent) > 0 {
 		return nil, newProblem(http.StatusServiceUnavailable, client.CodeUnreachable, "the application has no record now, "+
 			"but it may still be connected: no answer from gateway "+strings.Join(silent, ", "))

@@ -22,7 +22,7 @@ func (silentApplications) DisconnectEverywhere(context.Context, fsm.ApplicationI
 }
 
 func TestApplicationsWithSilentGateway(t *testing.T) {
-	a := &API{tables: fsm.New(), applications: silentApplications{}}
+	a := &API{tables: fsm.New(), opts: Options{Applications: silentApplications{}}}
 	_, notListed := a.getApplication(t.Context(), &ApplicationPath{"other"})
 	_, unconfirmed := a.removeApplication(t.Context(), &removeApplicationInput{ApplicationPath: ApplicationPath{"known"}})
 	for _, err := range []error{notListed, unconfirmed} {

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
-	"github.com/danielgtaylor/huma/v2/adapters/humachi"
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/api/devicelist"
@@ -61,7 +60,6 @@ func (a *API) registerBulk() {
 	register(a, RoleRead, out, a.exportDevices)
 }
 
-// importInput keeps hold of the request: its body is read as a stream.
 type importInput struct {
 	WriteParams
 	DryRun       bool   `query:"dry_run" doc:"true: change nothing, and count what the import would do"`
@@ -72,14 +70,7 @@ type importInput struct {
 	Sheet        string `query:"sheet" doc:"Sheet of a workbook that has several"`
 	SkipRejected bool   `query:"skip_rejected" doc:"true: write the other rows although some are rejected"`
 	Stream       bool   `query:"stream" doc:"true: write lines of JSON as they arrive, up to the first bad batch"`
-	request      *http.Request
-	writer       http.ResponseWriter
-}
-
-// Resolve implements huma.Resolver.
-func (in *importInput) Resolve(ctx huma.Context) []error {
-	in.request, in.writer = humachi.Unwrap(ctx)
-	return nil
+	rawRequest
 }
 
 func (a *API) importDevices(ctx context.Context, in *importInput) (*answer[client.ImportResult], error) {
@@ -156,9 +147,7 @@ func (im *importer) importBody(ctx context.Context, body io.Reader) *problem {
 	}
 	defer stored.close()
 	// Another gateway may have acknowledged a new cluster a moment ago.
-	bounded, cancel := context.WithTimeout(ctx, strongWait)
-	defer cancel()
-	if _, err := im.api.freshness.Barrier(bounded); err != nil {
+	if im.api.catchUp(ctx) != nil {
 		return newProblem(http.StatusServiceUnavailable, client.CodeNoLeader,
 			"the list cannot be checked without a leader; nothing was written").with("Retry-After", "1")
 	}
@@ -182,7 +171,7 @@ func (im *importer) writeLines(ctx context.Context, lines lineSource) *problem {
 		}
 		if len(im.changes) == maxBatchLines || im.bytes+len(text) > maxBatchBytes {
 			// Another batch follows, so the local tables need not show this one yet.
-			if p := im.flush(ctx, line-1, im.api.proposer.ProposeAhead); p != nil {
+			if p := im.flush(ctx, line-1, im.api.opts.Proposer.ProposeAhead); p != nil {
 				return p
 			}
 		}
@@ -197,7 +186,7 @@ func (im *importer) writeLines(ctx context.Context, lines lineSource) *problem {
 	if p != nil {
 		return p
 	}
-	return im.flush(ctx, im.line, im.api.proposer.Propose)
+	return im.flush(ctx, im.line, im.api.opts.Proposer.Propose)
 }
 
 // scanLines visits the lines of a body. Only a body that ended in order has a last line.
@@ -293,8 +282,7 @@ func (im *importer) put(ctx context.Context, propose proposal) (fsm.Result, erro
 // refused finds the line that a refusal of the batch is about.
 func (im *importer) refused(err error) *problem {
 	p := lineRefusal(err)
-	var e *fsm.Error
-	if errors.As(err, &e) && len(p.Errors) > 0 && e.Item >= 0 && e.Item < len(im.numbers) {
+	if e, ok := errors.AsType[*fsm.Error](err); ok && len(p.Errors) > 0 && e.Item >= 0 && e.Item < len(im.numbers) {
 		im.result.Line = im.numbers[e.Item]
 	}
 	return p
@@ -303,8 +291,7 @@ func (im *importer) refused(err error) *problem {
 // lineRefusal is a refusal of the tables that names a field of a line.
 func lineRefusal(err error) *problem {
 	p := refusal(err, false)
-	var e *fsm.Error
-	if errors.As(err, &e) && len(p.Errors) > 0 {
+	if e, ok := errors.AsType[*fsm.Error](err); ok && len(p.Errors) > 0 {
 		p.Errors[0].Location = "line"
 		if e.Field != "" {
 			p.Errors[0].Location += "." + e.Field

@@ -4,35 +4,22 @@ import (
 	"context"
 	"errors"
 	"io"
-	"mime"
-	"net/http"
 	"slices"
 	"time"
-
-	"github.com/danielgtaylor/huma/v2"
-	"github.com/danielgtaylor/huma/v2/adapters/humachi"
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
 )
 
-// removeInput keeps hold of the request, as importInput does.
 type removeInput struct {
 	WriteParams
-	DryRun  bool `query:"dry_run" doc:"true: delete nothing, and count what would be deleted"`
-	request *http.Request
-	writer  http.ResponseWriter
-}
-
-// Resolve implements huma.Resolver.
-func (in *removeInput) Resolve(ctx huma.Context) []error {
-	in.request, in.writer = humachi.Unwrap(ctx)
-	return nil
+	DryRun bool `query:"dry_run" doc:"true: delete nothing, and count what would be deleted"`
+	rawRequest
 }
 
 func (a *API) removeDevices(ctx context.Context, in *removeInput) (*answer[client.ImportResult], error) {
-	if media, _, err := mime.ParseMediaType(in.request.Header.Get("Content-Type")); err != nil || media != ndjson {
-		return nil, fieldProblem(http.StatusUnsupportedMediaType, client.CodeMediaType, "header.Content-Type", "must be "+ndjson)
+	if p := checkMediaType(in.request, ndjson); p != nil {
+		return nil, p
 	}
 	wait, p := in.timeout()
 	if p != nil {

@@ -31,7 +31,7 @@ type spool struct {
 // spoolBody stores a body. The caller closes the result.
 func (a *API) spoolBody(w http.ResponseWriter, body io.Reader) (*spool, *problem) {
 	// In a container, the temporary directory is often small or read-only.
-	file, err := os.CreateTemp(a.dataDir, "turnout-import-*")
+	file, err := os.CreateTemp(a.opts.DataDir, "turnout-import-*")
 	if err != nil {
 		return nil, storageProblem(err)
 	}

@@ -24,7 +24,7 @@ func (d *deadlines) SetReadDeadline(time.Time) error {
 // A long list takes longer to arrive than one piece of it may.
 func TestSpoolMovesItsDeadline(t *testing.T) {
 	w := &deadlines{ResponseRecorder: httptest.NewRecorder()}
-	s, p := (&API{dataDir: t.TempDir()}).spoolBody(w, strings.NewReader(strings.Repeat("a", 5*spoolPiece)))
+	s, p := (&API{opts: Options{DataDir: t.TempDir()}}).spoolBody(w, strings.NewReader(strings.Repeat("a", 5*spoolPiece)))
 	if p != nil || w.moved < 6 {
 		t.Fatalf("%v; the deadline was moved %d times", p, w.moved)
 	}
@@ -33,7 +33,7 @@ func TestSpoolMovesItsDeadline(t *testing.T) {
 
 // Lists share a limit, give their share back, and leave no file.
 func TestSpoolsAreBounded(t *testing.T) {
-	a := &API{dataDir: t.TempDir()}
+	a := &API{opts: Options{DataDir: t.TempDir()}}
 	a.spooled.Store(maxSpooled - 3)
 	first, p := a.spoolBody(httptest.NewRecorder(), strings.NewReader("ab"))
 	if p != nil {
@@ -43,7 +43,7 @@ func TestSpoolsAreBounded(t *testing.T) {
 		t.Errorf("over the limit: %v", p)
 	}
 	first.close()
-	if files, err := os.ReadDir(a.dataDir); err != nil || len(files) > 0 || a.spooled.Load() != maxSpooled-3 {
+	if files, err := os.ReadDir(a.opts.DataDir); err != nil || len(files) > 0 || a.spooled.Load() != maxSpooled-3 {
 		t.Errorf("files %v, %v, %d bytes counted", files, err, a.spooled.Load())
 	}
 }

@@ -44,7 +44,7 @@ type refusedLines struct {
 
 func (a *API) newListWarnings() *listWarnings {
 	w := &listWarnings{refused: map[string]refusedLines{}, last: map[fsm.DeviceKey]refusedLine{}}
-	if rules, ok := a.rules.(refusalJudge); ok {
+	if rules, ok := a.opts.Rules.(refusalJudge); ok {
 		w.judge = rules.JudgeRefusals()
 	}
 	return w

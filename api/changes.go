@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -61,15 +62,9 @@ func ConcernsDevice(c *fsm.Change, key fsm.DeviceKey) bool {
 
 // ConcernsCluster reports whether a change is about a cluster, or sends devices there or away.
 func ConcernsCluster(c *fsm.Change, name string) bool {
-	if string(c.Cluster) == name {
-		return true
-	}
-	for _, v := range c.Values {
-		if v.Name == "cluster" && (v.Old == name || v.New == name || v.Omitted == fsm.OmittedVarious) {
-			return true
-		}
-	}
-	return false
+	return string(c.Cluster) == name || slices.ContainsFunc(c.Values, func(v fsm.ChangedValue) bool {
+		return v.Name == "cluster" && (v.Old == name || v.New == name || v.Omitted == fsm.OmittedVarious)
+	})
 }
 
 // ChangeJSON is an entry of the history as the API gives it.

@@ -44,8 +44,8 @@ func (a *API) checkCluster(ctx context.Context, in *checkClusterInput) (*answer[
 		return nil, err
 	}
 	found := a.ownURLs(cmd.Spec.ManagementURLs, in.host)
-	if len(found) == 0 && a.checker != nil {
-		found = a.checker.CheckCluster(ctx, cmd.Spec)
+	if len(found) == 0 && a.opts.ClusterChecker != nil {
+		found = a.opts.ClusterChecker.CheckCluster(ctx, cmd.Spec)
 	}
 	if guessed && len(found) > 0 && !slices.ContainsFunc(found, func(f client.ClusterFinding) bool { return f.Wrong }) {
 		found = append(found, client.ClusterFinding{Location: "body.driver", Message: guessedDriver})
@@ -59,7 +59,7 @@ func (a *API) checkCluster(ctx context.Context, in *checkClusterInput) (*answer[
 // ownURLs finds management URLs that lead to the admin API of a gateway. People mistake one for the other.
 func (a *API) ownURLs(urls []string, host string) (found []client.ClusterFinding) {
 	own := []string{plainHost(host)}
-	self := a.gateways.Status().ID
+	self := a.opts.Gateways.Status().ID
 	for _, g := range a.tables.Topology().Gateways {
 		// The loopback address of another gateway is another host.
 		if at := plainHost(g.APIAddress); string(g.ID) == self || !strings.HasPrefix(at, "loopback:") {

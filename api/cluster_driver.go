@@ -29,7 +29,7 @@ func (a *API) chooseDriver(
 	}
 	topo := a.tables.Topology()
 	cmd := fsm.PutCluster{Name: name, Spec: mergeSpec(topo, name, sent, revision)}
-	recognizer, ok := a.checker.(DriverRecognizer)
+	recognizer, ok := a.opts.ClusterChecker.(DriverRecognizer)
 	if !ok || cmd.Validate() != nil {
 		return cmd.Spec.Driver, false
 	}

@@ -146,7 +146,7 @@ func ringFrom(in *client.RingSpec, stored fsm.RingSpec) fsm.RingSpec {
 // specFrom returns the defaults with the fields of the request on top, except for the ring.
 func specFrom(in *client.ClusterSpec) fsm.ClusterSpec {
 	s := fsm.DefaultSpec()
-	set(&s.Driver, in.Driver)
+	s.Driver = cmp.Or(in.Driver, s.Driver)
 	s.ManagementURLs = in.ManagementURLs
 	s.Credential, s.ManagementCA = in.Credential, in.ManagementCA
 	setTo(&s.PollSeconds, in.PollSeconds)
@@ -162,7 +162,7 @@ func specFrom(in *client.ClusterSpec) fsm.ClusterSpec {
 	if c := in.Channel; c != nil {
 		s.Channel.Kind, s.Channel.URL, s.Channel.Credential = c.Kind, c.URL, c.Credential
 		s.Channel.CA, s.Channel.ReplyTopic, s.Channel.ReplyCredential = c.CA, c.ReplyTopic, c.ReplyCredential
-		set(&s.Channel.Topic, c.Topic)
+		s.Channel.Topic = cmp.Or(c.Topic, s.Channel.Topic)
 		setTo(&s.Channel.QoS, c.QoS)
 		setTo(&s.Channel.ExpirySeconds, c.ExpirySeconds)
 		setTo(&s.Channel.MaxBytes, c.MaxBytes)
@@ -215,12 +215,6 @@ func specJSON(s *fsm.ClusterSpec) client.ClusterSpec {
 		}
 	}
 	return out
-}
-
-func set(dst *string, v string) {
-	if v != "" {
-		*dst = v
-	}
 }
 
 func setTo[T any](dst, v *T) {

@@ -77,7 +77,7 @@ func (a *API) explainRoute(_ context.Context, in *explainInput) (*answer[client.
 	if in.Protocol != "" {
 		connect.Protocol = &in.Protocol
 	}
-	e := a.router.Explain(key, connect)
+	e := a.opts.Router.Explain(key, connect)
 	return list(e.Index, e), nil
 }
 
@@ -108,7 +108,7 @@ func (a *API) sendCommand(ctx context.Context, in *commandInput) (*answer[client
 	if p != nil {
 		return nil, p
 	}
-	cmd, p := commandFrom(&in.Body, &to.Cluster.Spec.Channel)
+	cmd, p := parseCommand(&in.Body, &to.Cluster.Spec.Channel, "body")
 	if p != nil {
 		return nil, p
 	}
@@ -118,7 +118,7 @@ func (a *API) sendCommand(ctx context.Context, in *commandInput) (*answer[client
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(a.life, cancel)()
-	res := a.commander.Send(ctx, to, cmd)
+	res := a.opts.Commander.Send(ctx, to, cmd)
 	infoFrom(ctx).outcome = res.Outcome
 	return list(index, res), nil
 }
@@ -129,7 +129,7 @@ func (a *API) target(key fsm.DeviceKey) (Target, *problem) {
 	topo := a.tables.Topology()
 	c := topo.ClusterByID(d.Cluster)
 	if c == nil {
-		c = topo.Cluster(fsm.ClusterName(a.router.Explain(key, client.ExplainQuery{}).Cluster))
+		c = topo.Cluster(fsm.ClusterName(a.opts.Router.Explain(key, client.ExplainQuery{}).Cluster))
 	}
 	if c == nil {
 		return Target{}, refusal(fsm.NewError(fsm.CodeNotFound, "key", "the device has no cluster, so no command can reach it"), false)
@@ -147,12 +147,7 @@ func (a *API) target(key fsm.DeviceKey) (Target, *problem) {
 	return to, nil
 }
 
-// commandFrom fills in missing fields from the settings of the channel.
-func commandFrom(in *client.Command, channel *fsm.ChannelSpec) (Command, *problem) {
-	return parseCommand(in, channel, "body")
-}
-
-// parseCommand is commandFrom for a command at any location of a request.
+// parseCommand fills in missing fields from the settings of the channel. location is its place in the request.
 func parseCommand(in *client.Command, channel *fsm.ChannelSpec, location string) (Command, *problem) {
 	cmd := Command{ID: in.ID, QoS: channel.QoS, Expiry: time.Duration(channel.ExpirySeconds) * time.Second}
 	if cmd.ID == "" {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"mime"
 	"net/http"
 	"reflect"
 	"strconv"
@@ -54,7 +53,7 @@ type commandBatchInput struct {
 }
 
 func (a *API) sendCommandBatch(_ context.Context, in *commandBatchInput) (*stream, error) {
-	if _, plans := a.commander.(CommandPlanner); in.DryRun && !plans {
+	if _, plans := a.opts.Commander.(CommandPlanner); in.DryRun && !plans {
 		return nil, unprocessable("query.dry_run", "is not supported by this gateway")
 	}
 	return &stream{Body: func(ctx huma.Context) {
@@ -68,8 +67,8 @@ func (a *API) sendCommandBatch(_ context.Context, in *commandBatchInput) (*strea
 // serveCommandBatch stores the request first. So a list that is wrong or cut short sends nothing, and neither the
 // client nor a proxy has to read while it writes.
 func (a *API) serveCommandBatch(w http.ResponseWriter, r *http.Request, dryRun bool) *problem {
-	if media, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || media != ndjson {
-		return fieldProblem(http.StatusUnsupportedMediaType, client.CodeMediaType, "header.Content-Type", "must be "+ndjson)
+	if p := checkMediaType(r, ndjson); p != nil {
+		return p
 	}
 	select {
 	case a.commandBatches <- struct{}{}:
@@ -170,15 +169,15 @@ func (b *commandBatch) sendCommand(ctx context.Context, c batchCommand) client.B
 		out.Detail = "the device has no cluster"
 		return out
 	}
-	cmd, p := commandFrom(&c.Command, &to.Cluster.Spec.Channel)
+	cmd, p := parseCommand(&c.Command, &to.Cluster.Spec.Channel, "body")
 	cmd.IDSource = source
 	switch {
 	case p != nil: // checkRequest has seen to all but the size
 		out.Cluster, out.Detail = string(to.Cluster.Name), "the payload is larger than the channel takes"
 	case b.dryRun:
-		out.CommandResult = b.api.commander.(CommandPlanner).PlanCommand(to, cmd)
+		out.CommandResult = b.api.opts.Commander.(CommandPlanner).PlanCommand(to, cmd)
 	default:
-		out.CommandResult = b.api.commander.Send(ctx, to, cmd)
+		out.CommandResult = b.api.opts.Commander.Send(ctx, to, cmd)
 	}
 	return out
 }

@@ -93,10 +93,10 @@ func (a *API) listConnections(ctx context.Context, in *listConnectionsInput) (*a
 		}
 	}
 	index := a.tables.Index()
-	if a.connections == nil {
+	if a.opts.Connections == nil {
 		return list(index, client.ConnectionList{Items: []client.Connection{}}), nil
 	}
-	return list(index, a.connections.ListConnections(ctx, q)), nil
+	return list(index, a.opts.Connections.ListConnections(ctx, q)), nil
 }
 
 // maxGroups is the most groups of one answer.
@@ -114,9 +114,9 @@ func (a *API) countConnections(ctx context.Context, in *countConnectionsInput) (
 		return nil, p
 	}
 	index := a.tables.Index()
-	if a.connections == nil {
+	if a.opts.Connections == nil {
 		return list(index, client.ConnectionCounts{By: in.By, Groups: []client.ConnectionGroup{}}), nil
 	}
 	q.All = in.All
-	return list(index, a.connections.CountConnections(ctx, q, in.By)), nil
+	return list(index, a.opts.Connections.CountConnections(ctx, q, in.By)), nil
 }

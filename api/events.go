@@ -113,7 +113,7 @@ func (a *API) followEvents(_ context.Context, in *followEventsInput) (*stream, e
 		w.Header().Set("Content-Type", eventStream)
 		w.Header().Set("X-Accel-Buffering", "no") // or nginx would keep events back
 		w.WriteHeader(http.StatusOK)
-		if r.Method == http.MethodHead || a.events == nil {
+		if r.Method == http.MethodHead || a.opts.Events == nil {
 			return
 		}
 		life, cancel := context.WithCancel(ctx.Context())
@@ -122,7 +122,7 @@ func (a *API) followEvents(_ context.Context, in *followEventsInput) (*stream, e
 		presented, _ := presentedToken(r.Header)
 		go a.endWithToken(life, cancel, presented)
 		if sendEvents(w, nil, "") == nil {
-			a.events.FollowEvents(life, q, func(events []client.Event, position string) error { return sendEvents(w, events, position) })
+			a.opts.Events.FollowEvents(life, q, func(events []client.Event, position string) error { return sendEvents(w, events, position) })
 		}
 	}}, nil
 }

@@ -6,9 +6,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/danielgtaylor/huma/v2"
-	"github.com/danielgtaylor/huma/v2/adapters/humachi"
-
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/api/fleetfile"
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -86,13 +83,7 @@ type applyFleetInput struct {
 	Prune      bool `query:"prune" doc:"true: remove the clusters, static nodes and rules that a given section lacks"`
 	ChangeRing bool `query:"change_ring" doc:"true: also replace the ring that a rebalance gives a cluster"`
 	Body       client.Fleet
-	writer     http.ResponseWriter
-}
-
-// Resolve implements huma.Resolver.
-func (in *applyFleetInput) Resolve(ctx huma.Context) []error {
-	_, in.writer = humachi.Unwrap(ctx)
-	return nil
+	rawRequest
 }
 
 func (a *API) applyFleet(ctx context.Context, in *applyFleetInput) (*answer[client.FleetResult], error) {
@@ -102,9 +93,7 @@ func (a *API) applyFleet(ctx context.Context, in *applyFleetInput) (*answer[clie
 	}
 	setWriteDeadline(in.writer, time.Time{}) // each step has its own limit
 	defer func() { setWriteDeadline(in.writer, deadline(writeTimeout)) }()
-	bounded, cancel := context.WithTimeout(ctx, strongWait)
-	defer cancel()
-	if _, err := a.freshness.Barrier(bounded); err != nil { // "no changes" must not come from stale tables
+	if a.catchUp(ctx) != nil { // "no changes" must not come from stale tables
 		return nil, newProblem(http.StatusServiceUnavailable, client.CodeNoLeader,
 			"the document cannot be compared without a leader; nothing was written").with("Retry-After", "1")
 	}
@@ -115,8 +104,8 @@ func (a *API) applyFleet(ctx context.Context, in *applyFleetInput) (*answer[clie
 	out := plan.result
 	if in.DryRun {
 		infoFrom(ctx).outcome = "dry_run"
-		if rules := plan.stage.Topology().Rules; rules != plan.before.Rules && a.rules != nil {
-			forecast, err := a.rules.ForecastRules(ctx, rules.List())
+		if rules := plan.stage.Topology().Rules; rules != plan.before.Rules && a.opts.Rules != nil {
+			forecast, err := a.opts.Rules.ForecastRules(ctx, rules.List())
 			if err != nil {
 				return nil, err
 			}

@@ -15,9 +15,9 @@ type FleetHealth interface {
 func (a *API) registerFleetHealth() {
 	register(a, RoleRead, get("get-fleet-health", "/v1/health", "Get one verdict on all gateways and broker clusters"),
 		func(ctx context.Context, _ *struct{}) (*answer[client.FleetHealth], error) {
-			if a.fleetHealth == nil {
+			if a.opts.FleetHealth == nil {
 				return nil, ErrUnreachable
 			}
-			return list(a.tables.Index(), a.fleetHealth.JudgeFleet(ctx)), nil
+			return list(a.tables.Index(), a.opts.FleetHealth.JudgeFleet(ctx)), nil
 		})
 }

@@ -67,7 +67,7 @@ func (f *fleetPlan) addSettings() *problem {
 	if sent == nil {
 		return nil
 	}
-	if sent.Identity != nil && f.api.checkIdentity(*sent.Identity) != nil {
+	if sent.Identity != nil && f.api.opts.CheckIdentity(*sent.Identity) != nil {
 		return unprocessable("body.settings.identity", identityRule)
 	}
 	view := func(t *fsm.Topology) any { return settingsPatchJSON(t) }

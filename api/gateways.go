@@ -20,7 +20,7 @@ func (a *API) registerGateways() {
 
 func (a *API) listGateways(context.Context, *struct{}) (*answer[client.GatewayList], error) {
 	index := a.tables.Index()
-	return list(index, client.GatewayList{Items: a.gateways.ListGateways()}), nil
+	return list(index, client.GatewayList{Items: a.opts.Gateways.ListGateways()}), nil
 }
 
 type deleteGatewayInput struct {
@@ -40,7 +40,7 @@ func (a *API) deleteGateway(ctx context.Context, in *deleteGatewayInput) (*answe
 	info.before = g.Version
 	removing, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	index, err := a.remover.Remove(removing, id, in.Force, a.author(ctx))
+	index, err := a.opts.Remover.Remove(removing, id, in.Force, a.author(ctx))
 	if err != nil {
 		return nil, refusal(err, false)
 	}
@@ -62,14 +62,14 @@ func (a *API) drainGateway(ctx context.Context, in *gatewayInput) (*answer[clien
 		return nil, refusal(fsm.NewError(fsm.CodeNotFound, "id", "no such gateway"), false)
 	}
 	index := a.tables.Index()
-	warning := client.DrainWarning(a.gateways.ListGateways(), nil, in.Gateway)
-	if err := a.drainer.Drain(ctx, id); err != nil {
+	warning := client.DrainWarning(a.opts.Gateways.ListGateways(), nil, in.Gateway)
+	if err := a.opts.Drainer.Drain(ctx, id); err != nil {
 		return nil, err
 	}
 	return list(index, client.DrainResult{Gateway: in.Gateway, State: "draining", Warning: warning}), nil
 }
 
 func (a *API) getStatus(context.Context, *struct{}) (*answer[client.Status], error) {
-	status := a.gateways.Status()
+	status := a.opts.Gateways.Status()
 	return list(status.Index, status), nil
 }

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -189,12 +190,7 @@ func values(ctx huma.Context, next func(huma.Context)) {
 }
 
 func takesHeader(op *huma.Operation, name string) bool {
-	for _, p := range op.Parameters {
-		if p.In == "header" && p.Name == name {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(op.Parameters, func(p *huma.Param) bool { return p.In == "header" && p.Name == name })
 }
 
 // noBody refuses a body where none is taken. Without one there is nothing left to read, and the read deadline, which would cancel a
@@ -221,8 +217,8 @@ func noBody(ctx huma.Context, next func(huma.Context)) {
 func (a *API) strictBody(t reflect.Type, limit int64) func(huma.Context, func(huma.Context)) {
 	return func(ctx huma.Context, next func(huma.Context)) {
 		r, w := humachi.Unwrap(ctx)
-		if media, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || media != "application/json" {
-			writeProblem(w, r, fieldProblem(http.StatusUnsupportedMediaType, client.CodeMediaType, "header.Content-Type", "must be application/json"))
+		if p := checkMediaType(r, "application/json"); p != nil {
+			writeProblem(w, r, p)
 			return
 		}
 		r.Header.Set("Content-Type", "application/json") // huma knows only this spelling
@@ -246,6 +242,13 @@ func (a *API) strictBody(t reflect.Type, limit int64) func(huma.Context, func(hu
 		infoFrom(r.Context()).body = b
 		next(ctx)
 	}
+}
+
+func checkMediaType(r *http.Request, want string) *problem {
+	if media, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || media != want {
+		return fieldProblem(http.StatusUnsupportedMediaType, client.CodeMediaType, "header.Content-Type", "must be "+want)
+	}
+	return nil
 }
 
 // bodyTimeout bounds the arrival of one JSON body, and of one batch of an import.

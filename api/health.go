@@ -1,7 +1,6 @@
 package api
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -51,17 +50,17 @@ func (a *API) registerHealth() {
 	register(a, RoleNone, readyOp,
 		func(context.Context, *struct{}) (*readyAnswer, error) {
 			out := &readyAnswer{Status: http.StatusOK, Body: client.Readiness{Ready: true, Reasons: []string{}}}
-			if reasons := a.ready(); len(reasons) > 0 {
+			if reasons := a.opts.Ready(); len(reasons) > 0 {
 				out.Status, out.Body = http.StatusServiceUnavailable, client.Readiness{Reasons: reasons}
 			}
 			return out, nil
 		})
 
 	role := RoleRead
-	if a.config.MetricsPublic {
+	if a.opts.Config.MetricsPublic {
 		role = RoleNone
 	}
-	metrics := promhttp.HandlerFor(a.gatherer, promhttp.HandlerOpts{DisableCompression: true, MaxRequestsInFlight: 8})
+	metrics := promhttp.HandlerFor(a.opts.Gatherer, promhttp.HandlerOpts{DisableCompression: true, MaxRequestsInFlight: 8})
 	metricsOp := get("metrics", "/metrics", "Metrics in Prometheus text form")
 	metricsOp.Responses = responses("text/plain", "Prometheus text format")
 	register(a, role, metricsOp, func(context.Context, *struct{}) (*stream, error) {
@@ -90,13 +89,5 @@ func (a *API) openAPI() ([]byte, error) {
 	// huma describes its own error type although every operation answers with ours.
 	delete(doc.Components.Schemas.Map(), "ErrorModel")
 	delete(doc.Components.Schemas.Map(), "ErrorDetail")
-	b, err := json.Marshal(doc)
-	if err != nil {
-		return nil, err
-	}
-	var out bytes.Buffer
-	if err := json.Indent(&out, b, "", " "); err != nil {
-		return nil, err
-	}
-	return out.Bytes(), nil
+	return json.MarshalIndent(doc, "", " ")
 }

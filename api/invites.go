@@ -30,11 +30,11 @@ type createInviteInput struct {
 }
 
 func (a *API) createInvite(ctx context.Context, in *createInviteInput) (*answer[client.Invite], error) {
-	if a.inviter == nil {
+	if a.opts.Inviter == nil {
 		return nil, explainInviteError(errNoInvites)
 	}
 	ttl := cmp.Or(time.Duration(in.Body.TTLSeconds)*time.Second, client.DefaultInviteTTL)
-	invite, err := a.inviter.CreateInvite(ctx, ttl)
+	invite, err := a.opts.Inviter.CreateInvite(ctx, ttl)
 	if err != nil {
 		return nil, explainInviteError(err)
 	}
@@ -59,7 +59,7 @@ func explainInviteError(err error) error {
 }
 
 func (a *API) listInvites(ctx context.Context, _ *struct{}) (*answer[client.InviteList], error) {
-	manager, ok := a.inviter.(InviteManager)
+	manager, ok := a.opts.Inviter.(InviteManager)
 	if !ok {
 		return nil, explainInviteError(errNoInvites)
 	}
@@ -75,7 +75,7 @@ type revokeInviteInput struct {
 }
 
 func (a *API) revokeInvite(ctx context.Context, in *revokeInviteInput) (*answer[client.InviteStatus], error) {
-	manager, ok := a.inviter.(InviteManager)
+	manager, ok := a.opts.Inviter.(InviteManager)
 	if !ok {
 		return nil, explainInviteError(errNoInvites)
 	}

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 	"strconv"
 	"time"
@@ -57,9 +58,7 @@ func (c *certificateEnds) Collect(ch chan<- prometheus.Metric) {
 }
 
 func (m *Metrics) observe(route, method string, status int, took time.Duration) {
-	if route == "" {
-		route = "unmatched"
-	}
+	route = cmp.Or(route, "unmatched")
 	switch method {
 	case http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete, http.MethodOptions:
 	default:

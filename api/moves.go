@@ -41,16 +41,16 @@ func (a *API) registerMoves() {
 
 func (a *API) listMoves(context.Context, *struct{}) (*answer[client.MoveList], error) {
 	index, out := a.tables.Index(), client.MoveList{Items: []client.Move{}}
-	if a.moves != nil {
-		out.Items = append(out.Items, a.moves.ListMoves()...)
+	if a.opts.Moves != nil {
+		out.Items = append(out.Items, a.opts.Moves.ListMoves()...)
 	}
 	return list(index, out), nil
 }
 
 // move finds a move by its number.
 func (a *API) move(id uint32) (client.Move, *problem) {
-	if a.moves != nil {
-		for _, m := range a.moves.ListMoves() {
+	if a.opts.Moves != nil {
+		for _, m := range a.opts.Moves.ListMoves() {
 			if m.ID == uint64(id) {
 				return m, nil
 			}
@@ -78,7 +78,7 @@ func (a *API) listMissing(ctx context.Context, in *listMissingInput) (*answer[cl
 	if _, p := a.move(in.Move); p != nil {
 		return nil, p
 	}
-	missing, more, err := a.moves.MissingDevices(ctx, uint64(in.Move), in.Limit)
+	missing, more, err := a.opts.Moves.MissingDevices(ctx, uint64(in.Move), in.Limit)
 	if err != nil {
 		return nil, err
 	}
@@ -106,19 +106,19 @@ func (a *API) beginMove(ctx context.Context, spec client.MoveSpec, in MoveParams
 	if p != nil {
 		return nil, p
 	}
-	if a.moves == nil {
+	if a.opts.Moves == nil {
 		return nil, fsm.NewError(fsm.CodeUnsupported, "", "this gateway cannot move devices")
 	}
 	if in.DryRun {
 		infoFrom(ctx).outcome = "dry_run"
 		index := a.tables.Index()
-		plan, err := a.moves.PlanMove(ctx, spec)
+		plan, err := a.opts.Moves.PlanMove(ctx, spec)
 		if err != nil {
 			return nil, err
 		}
 		return list(index, client.MoveResult{Plan: &plan}), nil
 	}
-	m, res, err := a.moves.StartMove(ctx, spec, a.author(ctx))
+	m, res, err := a.opts.Moves.StartMove(ctx, spec, a.author(ctx))
 	if err == nil {
 		err = res.Err()
 	}
@@ -147,9 +147,7 @@ func (a *API) changeMove(ctx context.Context, in *changeMoveInput, action fsm.Mo
 	}
 	m, p := a.move(in.Move)
 	if p != nil { // another gateway may have started it a moment ago
-		bounded, cancel := context.WithTimeout(ctx, strongWait)
-		defer cancel()
-		if _, err := a.freshness.Barrier(bounded); err == nil {
+		if a.catchUp(ctx) == nil {
 			m, p = a.move(in.Move)
 		}
 	}

@@ -8,12 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"mime"
 	"net/http"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
-	"github.com/danielgtaylor/huma/v2/adapters/humachi"
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -29,22 +27,14 @@ func (a *API) registerListedMove() {
 	register(a, RoleOperate, o, a.startListedMove)
 }
 
-// listedMoveInput keeps hold of the request, as importInput does.
 type listedMoveInput struct {
 	MoveParams
-	request *http.Request
-	writer  http.ResponseWriter
-}
-
-// Resolve implements huma.Resolver.
-func (in *listedMoveInput) Resolve(ctx huma.Context) []error {
-	in.request, in.writer = humachi.Unwrap(ctx)
-	return nil
+	rawRequest
 }
 
 func (a *API) startListedMove(ctx context.Context, in *listedMoveInput) (*answer[client.MoveResult], error) {
-	if media, _, err := mime.ParseMediaType(in.request.Header.Get("Content-Type")); err != nil || media != ndjson {
-		return nil, fieldProblem(http.StatusUnsupportedMediaType, client.CodeMediaType, "header.Content-Type", "must be "+ndjson)
+	if p := checkMediaType(in.request, ndjson); p != nil {
+		return nil, p
 	}
 	select {
 	case a.lists <- struct{}{}:

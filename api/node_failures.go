@@ -17,19 +17,19 @@ func (a *API) listNodeFailures(ctx context.Context, in *ClusterPath) (*answer[cl
 	if p != nil {
 		return nil, p
 	}
-	if a.nodeFailures == nil {
+	if a.opts.NodeFailures == nil {
 		return list(index, client.NodeFailureList{Items: []client.NodeFailure{}}), nil
 	}
-	return list(index, a.nodeFailures.ListNodeFailures(ctx, c.ID)), nil
+	return list(index, a.opts.NodeFailures.ListNodeFailures(ctx, c.ID)), nil
 }
 
 // failuresIn returns what this gateway knows of the nodes of a cluster, by name.
 func (a *API) failuresIn(cluster fsm.ClusterName) map[string]*client.NodeFailure {
-	if a.nodeFailures == nil {
+	if a.opts.NodeFailures == nil {
 		return nil
 	}
 	out := map[string]*client.NodeFailure{}
-	for _, f := range a.nodeFailures.NodeFailures() {
+	for _, f := range a.opts.NodeFailures.NodeFailures() {
 		if f.Cluster == string(cluster) {
 			out[f.Node] = &f
 		}

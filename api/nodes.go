@@ -41,8 +41,8 @@ func (a *API) listNodes(_ context.Context, in *ClusterPath) (*answer[client.Node
 func (a *API) listAllNodes(context.Context, *struct{}) (*answer[client.ClusterNodeList], error) {
 	index, out := a.tables.Index(), client.ClusterNodeList{Items: []client.ClusterNode{}}
 	failures := map[[2]string]*client.NodeFailure{} // by cluster and node
-	if a.nodeFailures != nil {
-		for _, f := range a.nodeFailures.NodeFailures() {
+	if a.opts.NodeFailures != nil {
+		for _, f := range a.opts.NodeFailures.NodeFailures() {
 			failures[[2]string{f.Cluster, f.Node}] = &f
 		}
 	}

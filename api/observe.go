@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -63,10 +64,7 @@ func (a *API) observe(next http.Handler) http.Handler {
 		h.Set("Cache-Control", "no-store")
 		defer func() {
 			route := chi.RouteContext(r.Context()).RoutePattern()
-			status := ww.Status()
-			if status == 0 {
-				status = http.StatusOK
-			}
+			status := cmp.Or(ww.Status(), http.StatusOK)
 			a.metrics.observe(route, r.Method, status, a.now().Sub(start))
 			if info.audited {
 				a.auditLine(r, info, route, status)
@@ -81,10 +79,7 @@ func (a *API) auditLine(r *http.Request, info *requestInfo, route string, status
 	if info.code == client.CodeUnauthorized && !a.failures.Allow() {
 		return
 	}
-	code := info.code
-	if code == "" {
-		code = "ok"
-	}
+	code := cmp.Or(info.code, "ok")
 	attrs := []slog.Attr{
 		slog.String("who", info.who), slog.String("from", info.from), slog.String("method", r.Method), slog.String("route", route),
 		slog.String("subject", strconv.Quote(cut(info.subject, 128))), slog.String("code", code), slog.Int("status", status),
@@ -103,7 +98,7 @@ func (a *API) auditLine(r *http.Request, info *requestInfo, route string, status
 		message = "admin read"
 	}
 	// The request may be cancelled by now; its end is logged all the same.
-	a.audit.LogAttrs(context.WithoutCancel(r.Context()), slog.LevelInfo, message, attrs...)
+	a.opts.Audit.LogAttrs(context.WithoutCancel(r.Context()), slog.LevelInfo, message, attrs...)
 }
 
 // recoverPanics turns a panic into a 500, or breaks the connection off when the answer has begun.

@@ -35,6 +35,14 @@ const (
 // strongWait bounds how long a strong read waits for the leader and for the local tables.
 const strongWait = 15 * time.Second
 
+// catchUp waits until the tables have every write that was acknowledged before the call.
+func (a *API) catchUp(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, strongWait)
+	defer cancel()
+	_, err := a.opts.Freshness.Barrier(ctx)
+	return err
+}
+
 // readsTables marks the operations that answer from the tables, among an operation's metadata.
 const readsTables = "reads-tables"
 
@@ -66,12 +74,15 @@ func describeRead(op *huma.Operation) {
 func (a *API) readTables(ctx huma.Context, next func(huma.Context)) {
 	r, w := humachi.Unwrap(ctx)
 	q := r.URL.Query()
-	strong := false
 	if q.Has("consistency") {
 		switch q.Get("consistency") {
 		case consistencyLocal:
 		case consistencyStrong:
-			strong = true
+			if a.catchUp(r.Context()) != nil {
+				writeProblem(w, r, newProblem(http.StatusServiceUnavailable, client.CodeNoLeader,
+					"no leader confirmed in time that this gateway has every acknowledged write; without consistency=strong, the gateway answers with the data that it has").with("Retry-After", "1"))
+				return
+			}
 		default:
 			writeProblem(w, r, badRequest("query.consistency", "must be local or strong"))
 			return
@@ -79,18 +90,8 @@ func (a *API) readTables(ctx huma.Context, next func(huma.Context)) {
 		q.Del("consistency") // huma knows the parameters of the operation's own input alone
 		r.URL.RawQuery = q.Encode()
 	}
-	if strong {
-		bounded, cancel := context.WithTimeout(r.Context(), strongWait)
-		_, err := a.freshness.Barrier(bounded)
-		cancel()
-		if err != nil {
-			writeProblem(w, r, newProblem(http.StatusServiceUnavailable, client.CodeNoLeader,
-				"no leader confirmed in time that this gateway has every acknowledged write; without consistency=strong, the gateway answers with the data that it has").with("Retry-After", "1"))
-			return
-		}
-	}
 	// Contact first: the tables may be newer than it says, never older.
-	if contact := a.freshness.LeaderContact(); contact >= 0 {
+	if contact := a.opts.Freshness.LeaderContact(); contact >= 0 {
 		w.Header().Set(headerContact, strconv.FormatFloat(contact.Seconds(), 'f', 3, 64))
 	}
 	w.Header().Set(headerIndex, strconv.FormatUint(a.tables.Index(), 10))

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -70,9 +71,7 @@ func register[I, O any](a *API, role Role, op huma.Operation, handler func(conte
 	}
 	op.Middlewares = append(op.Middlewares, values)
 	if body, ok := reflect.TypeFor[I]().FieldByName("Body"); ok {
-		if op.MaxBodyBytes == 0 {
-			op.MaxBodyBytes = maxBody
-		}
+		op.MaxBodyBytes = cmp.Or(op.MaxBodyBytes, maxBody)
 		op.Middlewares = append(op.Middlewares, a.strictBody(body.Type, op.MaxBodyBytes))
 		op.MaxBodyBytes++ // huma refuses from this many on
 		op.BodyReadTimeout = -1
@@ -106,6 +105,18 @@ func (a *API) describeProblems(op *huma.Operation) {
 			}},
 		}
 	}
+}
+
+// rawRequest is embedded in the input of an operation that reads its body as a stream, or sets its own deadlines.
+type rawRequest struct {
+	request *http.Request
+	writer  http.ResponseWriter
+}
+
+// Resolve implements huma.Resolver.
+func (in *rawRequest) Resolve(ctx huma.Context) []error {
+	in.request, in.writer = humachi.Unwrap(ctx)
+	return nil
 }
 
 // answer is the common form of answers. Index is the state of the tables that the answer is at least as new as, or of the write.
@@ -192,10 +203,7 @@ const proposeTimeout = 15 * time.Second
 func (a *API) propose(ctx context.Context, cmd fsm.Command, guarded bool) (fsm.Result, *problem) {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	res, err := a.proposer.Propose(ctx, a.recorded(ctx, cmd, false))
-	if err == nil {
-		err = res.Err()
-	}
+	res, err := proposal(a.opts.Proposer.Propose).do(ctx, a.recorded(ctx, cmd, false))
 	if err != nil {
 		return res, refusal(err, guarded)
 	}
@@ -231,9 +239,9 @@ func (a *API) write(ctx context.Context, cmd fsm.Command, p WriteParams, before 
 func (a *API) lagging(ctx context.Context, index uint64, wait time.Duration) []string {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	ids, err := a.proposer.WaitAll(ctx, index)
+	ids, err := a.opts.Proposer.WaitAll(ctx, index)
 	if err != nil && len(ids) == 0 && !errors.Is(err, context.Canceled) {
-		self := fsm.GatewayID(a.gateways.Status().ID)
+		self := fsm.GatewayID(a.opts.Gateways.Status().ID)
 		for _, g := range a.tables.Topology().Gateways {
 			if g.ID != self {
 				ids = append(ids, g.ID)
@@ -258,7 +266,7 @@ func record[T any](index, version uint64, body T) *answer[T] {
 }
 
 func get(id, path, summary string) huma.Operation {
-	return huma.Operation{OperationID: id, Method: http.MethodGet, Path: path, Summary: summary}
+	return op(id, http.MethodGet, path, summary)
 }
 
 func op(id, method, path, summary string) huma.Operation {

@@ -28,21 +28,21 @@ func (a *API) Reload() error {
 
 // Files calls each for every set of files that is read together, with the function that reads it again.
 func (a *API) Files(each func(what string, reload func() error, paths ...string)) {
-	if a.config.TokensFile != "" {
-		each("API tokens", a.reloadTokens, a.config.TokensFile)
+	if a.opts.Config.TokensFile != "" {
+		each("API tokens", a.reloadTokens, a.opts.Config.TokensFile)
 	}
 	if a.certificate != nil {
-		each("API certificate", a.certificate.reload, a.config.TLS.CertFile, a.config.TLS.KeyFile)
+		each("API certificate", a.certificate.reload, a.opts.Config.TLS.CertFile, a.opts.Config.TLS.KeyFile)
 	}
 }
 
 func (a *API) reloadTokens() error {
-	if a.config.TokensFile == "" {
+	if a.opts.Config.TokensFile == "" {
 		return nil
 	}
 	a.readingTokens.Lock()
 	defer a.readingTokens.Unlock()
-	tokens, err := loadTokens(a.config.TokensFile, a.log)
+	tokens, err := loadTokens(a.opts.Config.TokensFile, a.log)
 	if err != nil {
 		return err
 	}

@@ -87,7 +87,7 @@ func (a *API) writeMerged(ctx context.Context, m mergedWrite, p WriteParams, wan
 	bounded, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	if want != nil && *want > m.version(a.tables.Topology()) { // the client may have read it from another gateway
-		if _, err := a.freshness.Barrier(bounded); err != nil {
+		if _, err := a.opts.Freshness.Barrier(bounded); err != nil {
 			return nil, fsm.ErrNoLeader
 		}
 	}

@@ -19,10 +19,10 @@ func (a *API) getRuleEffect(ctx context.Context, in *RulePath) (*answer[client.R
 	if at < 0 {
 		return nil, refusal(fsm.NewError(fsm.CodeNotFound, "rule", "no such rule"), false)
 	}
-	if a.ruleEffects == nil {
+	if a.opts.RuleEffects == nil {
 		return nil, ErrUnreachable
 	}
-	effect, err := a.ruleEffects.CountRuleEffect(ctx, rules.List(), at)
+	effect, err := a.opts.RuleEffects.CountRuleEffect(ctx, rules.List(), at)
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -152,10 +153,10 @@ func (a *API) previewRules(ctx context.Context, topo *fsm.Topology, cmd *fsm.Rep
 	for i := range cmd.Rules {
 		changes.Warnings = append(changes.Warnings, doubtful(&cmd.Rules[i])...)
 	}
-	if a.rules != nil {
-		changes.Hidden = a.rules.HiddenRules(cmd.Rules)
+	if a.opts.Rules != nil {
+		changes.Hidden = a.opts.Rules.HiddenRules(cmd.Rules)
 		var err error
-		if changes.Devices, err = a.rules.ForecastRules(ctx, cmd.Rules); err != nil {
+		if changes.Devices, err = a.opts.Rules.ForecastRules(ctx, cmd.Rules); err != nil {
 			return nil, err
 		}
 	}
@@ -165,9 +166,9 @@ func (a *API) previewRules(ctx context.Context, topo *fsm.Topology, cmd *fsm.Rep
 // refuseHidden refuses rules that could never apply or hardly mean what they say, unless that is so already. at returns the place of a rule in the request.
 func (a *API) refuseHidden(old, next []fsm.Rule, at func(i int) string) *problem {
 	var found []client.FieldError
-	if a.rules != nil {
-		known := a.rules.HiddenRules(old)
-		for _, h := range a.rules.HiddenRules(next) {
+	if a.opts.Rules != nil {
+		known := a.opts.Rules.HiddenRules(old)
+		for _, h := range a.opts.Rules.HiddenRules(next) {
 			if !slices.Contains(known, h) {
 				i := slices.IndexFunc(next, func(r fsm.Rule) bool { return string(r.Name) == h.Name })
 				found = append(found, client.FieldError{Location: at(i), Message: fmt.Sprintf("the rule %q could never apply, because %q is ahead of it and matches the same devices", h.Name, h.By)})
@@ -245,17 +246,13 @@ var protocols = map[string]uint8{"3.1": 3, "3.1.1": 4, "5.0": 5}
 // ruleFrom turns a rule of a request into one of the tables. A rule without an action leads to its cluster.
 func ruleFrom(in *client.Rule) fsm.Rule {
 	m := &in.Match
-	r := fsm.Rule{
-		Name: fsm.RuleName(in.Name), Action: in.Action, Cluster: fsm.ClusterName(in.Cluster), Node: fsm.NodeName(in.Node),
+	return fsm.Rule{
+		Name: fsm.RuleName(in.Name), Action: cmp.Or(in.Action, fsm.RuleCluster), Cluster: fsm.ClusterName(in.Cluster), Node: fsm.NodeName(in.Node),
 		Match: fsm.RuleMatch{
 			ClientID: m.ClientID, Username: m.Username, Key: m.Key, CommonName: m.CertificateCN, ServerName: m.ServerName, Listener: m.Listener, Source: m.Source,
 			Protocol: protocols[m.Protocol],
 		},
 	}
-	if r.Action == "" {
-		r.Action = fsm.RuleCluster
-	}
-	return r
 }
 
 // ruleJSON is the inverse of ruleFrom.

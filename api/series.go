@@ -47,11 +47,11 @@ func (a *API) listSeries(ctx context.Context, in *listSeriesInput) (*answer[clie
 	case q.Step == shortStep && q.Since > shortPast:
 		return nil, unprocessable("query.step", "must be 1m for more than an hour")
 	}
-	if a.series == nil {
+	if a.opts.Series == nil {
 		return list(a.tables.Index(), client.SeriesList{StepSeconds: int(q.Step / time.Second), Start: a.now().Add(-q.Since).Truncate(q.Step).UTC(), Items: []client.Series{}}), nil
 	}
 	index := a.tables.Index()
-	found, err := a.series.ListSeries(ctx, q)
+	found, err := a.opts.Series.ListSeries(ctx, q)
 	if err != nil {
 		return nil, err
 	}

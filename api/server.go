@@ -33,7 +33,7 @@ func (a *API) Open(ctx context.Context) error {
 	if a.server != nil {
 		return errors.New("open api: already open")
 	}
-	ln, err := a.listen.Open(ctx, "api", a.config.Address, &net.ListenConfig{})
+	ln, err := a.opts.Listen.Open(ctx, "api", a.opts.Config.Address, &net.ListenConfig{})
 	if err != nil {
 		return fmt.Errorf("listen api: %w", err)
 	}

@@ -47,7 +47,7 @@ func (a *API) listSessions(ctx context.Context, in *listSessionsInput) (*answer[
 
 func (a *API) countSessions(ctx context.Context, _ *struct{}) (*answer[client.SessionCounts], error) {
 	index := a.tables.Index()
-	return list(index, a.sessions.CountSessions(ctx)), nil
+	return list(index, a.opts.Sessions.CountSessions(ctx)), nil
 }
 
 // maxFound is how many sessions of one device are found at once.
@@ -63,7 +63,7 @@ func (a *API) findSession(ctx context.Context, in *DevicePath) (*answer[client.S
 
 func (a *API) sessionPage(ctx context.Context, q SessionQuery) (*answer[client.SessionPage], error) {
 	index := a.tables.Index()
-	page, err := a.sessions.ListSessions(ctx, q)
+	page, err := a.opts.Sessions.ListSessions(ctx, q)
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +126,7 @@ func (a *API) closeSessions(ctx context.Context, o CloseSessions, mode string) (
 		return nil, p
 	}
 	index := a.tables.Index()
-	closed, err := a.sessions.CloseSessions(ctx, o)
+	closed, err := a.opts.Sessions.CloseSessions(ctx, o)
 	if err != nil {
 		return nil, err
 	}
@@ -165,7 +165,7 @@ func (a *API) closeDuplicates(ctx context.Context, in *closeDuplicatesInput) (*a
 		}
 	}
 	index := a.tables.Index()
-	found := a.sessions.FindDuplicates(ctx, q)
+	found := a.opts.Sessions.FindDuplicates(ctx, q)
 	infoFrom(ctx).closed = found.Closed
 	return list(index, found), nil
 }

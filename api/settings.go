@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 
@@ -76,11 +77,7 @@ func expiryJSON(topo *fsm.Topology) client.ExpirySettings {
 }
 
 func closingJSON(s fsm.ClosingSettings) client.ClosingSettings {
-	out := client.ClosingSettings{PerSecond: s.PerSecond, Stopped: s.Stopped}
-	if out.PerSecond == 0 {
-		out.PerSecond = fsm.DefaultClosePerSecond
-	}
-	return out
+	return client.ClosingSettings{PerSecond: cmp.Or(s.PerSecond, fsm.DefaultClosePerSecond), Stopped: s.Stopped}
 }
 
 type patchSettingsInput struct {
@@ -99,7 +96,7 @@ func (a *API) patchSettings(ctx context.Context, in *patchSettingsInput) (*answe
 		(closing == nil || *closing == client.ClosingPatch{}) && (expiry == nil || *expiry == client.ExpiryPatch{}) {
 		return nil, unprocessable("body", "must have at least one field to change")
 	}
-	if in.Body.Identity != nil && a.checkIdentity(*in.Body.Identity) != nil {
+	if in.Body.Identity != nil && a.opts.CheckIdentity(*in.Body.Identity) != nil {
 		return nil, unprocessable("body.identity", identityRule)
 	}
 	cmd := settingsFrom(&in.Body)

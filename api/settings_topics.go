@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
 )
@@ -11,9 +12,8 @@ func topicsJSON(topo *fsm.Topology) *client.TopicSettings {
 	other := topo.Settings.OtherTopics
 	out := &client.TopicSettings{
 		Default:     len(topo.Settings.DeviceTopics) == 0,
-		OtherTopics: client.OtherTopics{Policy: refuseOtherTopics, Cluster: string(other.Cluster)},
+		OtherTopics: client.OtherTopics{Policy: cmp.Or(other.Kind, refuseOtherTopics), Cluster: string(other.Cluster)},
 	}
-	set(&out.OtherTopics.Policy, other.Kind)
 	for _, template := range topo.DeviceTopics() {
 		out.DeviceTopics = append(out.DeviceTopics, string(template))
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"mime"
 	"net/http"
 	"strconv"
 	"time"
@@ -69,7 +68,7 @@ func (a *API) saveSnapshot(context.Context, *struct{}) (*stream, error) {
 		bounded, cancel := context.WithTimeout(r.Context(), snapshotTimeout)
 		defer cancel()
 		out := &steadyWriter{w: w, end: deadline(snapshotTimeout)}
-		err := a.snapshots.Save(bounded, out)
+		err := a.opts.Snapshots.Save(bounded, out)
 		switch {
 		case err == nil:
 		case out.begun:
@@ -132,26 +131,19 @@ func earlier(a, b time.Time) time.Time {
 type restoreSnapshotInput struct {
 	DryRun       bool `query:"dry_run" doc:"Do everything but replace the tables; any gateway can"`
 	OtherCluster bool `query:"force_other_cluster" doc:"Take a backup of another cluster of gateways; this one stays who it is"`
-	request      *http.Request
-	writer       http.ResponseWriter
-}
-
-// Resolve implements huma.Resolver.
-func (in *restoreSnapshotInput) Resolve(ctx huma.Context) []error {
-	in.request, in.writer = humachi.Unwrap(ctx)
-	return nil
+	rawRequest
 }
 
 func (a *API) restoreSnapshot(ctx context.Context, in *restoreSnapshotInput) (*answer[client.RestoreResult], error) {
-	if media, _, err := mime.ParseMediaType(in.request.Header.Get("Content-Type")); err != nil || media != octets {
-		return nil, fieldProblem(http.StatusUnsupportedMediaType, client.CodeMediaType, "header.Content-Type", "must be "+octets)
+	if p := checkMediaType(in.request, octets); p != nil {
+		return nil, p
 	}
 	setWriteDeadline(in.writer, deadline(snapshotTimeout+restoreTimeout))
 	body := &steadyReader{w: in.writer, r: in.request.Body, end: deadline(snapshotTimeout)}
 	if in.DryRun {
 		infoFrom(ctx).outcome = "dry_run"
 	}
-	out, err := a.snapshots.Restore(ctx, body, client.RestoreOptions{DryRun: in.DryRun, OtherCluster: in.OtherCluster}, a.author(ctx))
+	out, err := a.opts.Snapshots.Restore(ctx, body, client.RestoreOptions{DryRun: in.DryRun, OtherCluster: in.OtherCluster}, a.author(ctx))
 	if err != nil {
 		if body.begun || in.request.Header.Get("Expect") == "" {
 			defer drain(in.writer, in.request.Body)

@@ -27,7 +27,7 @@ func (a *API) deleteStoredSession(ctx context.Context, in *deleteStoredSessionIn
 	if p != nil {
 		return nil, p
 	}
-	stored := a.stored
+	stored := a.opts.StoredSessions
 	if all, ok := stored.(DeviceStoredSessions); ok {
 		stored = all.ForDevice(left, key)
 	}
@@ -45,7 +45,7 @@ func (a *API) deleteStoredSession(ctx context.Context, in *deleteStoredSessionIn
 		}
 	}
 	index := a.tables.Index()
-	live, err := a.sessions.ListSessions(ctx, SessionQuery{Key: key, Limit: maxFound})
+	live, err := a.opts.Sessions.ListSessions(ctx, SessionQuery{Key: key, Limit: maxFound})
 	if err != nil {
 		return nil, err
 	}

@@ -50,19 +50,19 @@ type upgradeAnswer struct {
 }
 
 func (a *API) upgradeGateway(ctx context.Context, in *upgradeInput) (*upgradeAnswer, error) {
-	if a.upgrader == nil {
+	if a.opts.Upgrader == nil {
 		return nil, explainUpgradeError(fsm.ErrUnsupported, false)
 	}
 	id := fsm.GatewayID(in.Gateway)
 	out := &upgradeAnswer{Status: http.StatusAccepted, Index: a.tables.Index()}
 	out.Body.Gateway = in.Gateway
-	silent := a.sessions.CountSessions(ctx).Missing // gossip may not know yet that a gateway has died
-	out.Body.Warning = client.UpgradeWarning(a.gateways.ListGateways(), silent, in.Gateway)
+	silent := a.opts.Sessions.CountSessions(ctx).Missing // gossip may not know yet that a gateway has died
+	out.Body.Warning = client.UpgradeWarning(a.opts.Gateways.ListGateways(), silent, in.Gateway)
 	var err error
 	if in.DryRun {
 		out.Status, infoFrom(ctx).outcome = http.StatusOK, "dry_run"
-		out.Body.Plan, err = a.upgrader.PlanUpgrade(ctx, id)
-	} else if out.Body.Upgrade, err = a.upgrader.StartUpgrade(ctx, id); err == nil {
+		out.Body.Plan, err = a.opts.Upgrader.PlanUpgrade(ctx, id)
+	} else if out.Body.Upgrade, err = a.opts.Upgrader.StartUpgrade(ctx, id); err == nil {
 		infoFrom(ctx).outcome = "started"
 	}
 	if err != nil {
@@ -72,11 +72,11 @@ func (a *API) upgradeGateway(ctx context.Context, in *upgradeInput) (*upgradeAns
 }
 
 func (a *API) getUpgrade(ctx context.Context, in *gatewayInput) (*answer[client.UpgradeStatus], error) {
-	if a.upgrader == nil {
+	if a.opts.Upgrader == nil {
 		return nil, explainUpgradeError(fsm.ErrUnsupported, false)
 	}
 	index := a.tables.Index()
-	last, err := a.upgrader.LastUpgrade(ctx, fsm.GatewayID(in.Gateway))
+	last, err := a.opts.Upgrader.LastUpgrade(ctx, fsm.GatewayID(in.Gateway))
 	if err != nil {
 		return nil, explainUpgradeError(err, false)
 	}
