@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer/durable"
 )
 
@@ -77,12 +78,7 @@ func (b *brokerList) planCluster(topo *fsm.Topology) *fsm.PutCluster {
 
 // applyBrokers retries until the tables have the brokers or refuse them.
 func (n *Node) applyBrokers(ctx context.Context) {
-	for n.brokers.pending.Load() {
-		select {
-		case <-time.After(brokersRetry):
-		case <-ctx.Done():
-			return
-		}
+	for n.brokers.pending.Load() && sleep.For(ctx, brokersRetry) {
 		// A new cluster is still raising its feature level, on which the ring depends.
 		topo := n.tables.Topology()
 		if !n.peer.Ready() || len(topo.Gateways) == 1 && topo.Features.Allowed() < n.tables.Knows() {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer"
 )
 
@@ -16,15 +17,9 @@ const (
 
 // watchPorts keeps the alarm about source ports until ctx ends.
 func (n *Node) watchPorts(ctx context.Context) {
-	timer := time.NewTimer(portsEvery)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case now := <-timer.C:
-			n.peer.SetAlarm(peer.AlarmPorts, n.gateway.CheckSourcePorts(now))
-			timer.Reset(max(portsEvery, portsRest*time.Since(now)))
-		}
+	for pause := portsEvery; sleep.For(ctx, pause); {
+		now := time.Now()
+		n.peer.SetAlarm(peer.AlarmPorts, n.gateway.CheckSourcePorts(now))
+		pause = max(portsEvery, portsRest*time.Since(now))
 	}
 }

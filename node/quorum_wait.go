@@ -8,6 +8,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer"
 )
 
@@ -55,9 +56,7 @@ func (q quorumWait) awaitVoters(ctx context.Context) {
 			}
 			lost, logged = 0, true
 		}
-		select {
-		case <-time.After(quorumPoll):
-		case <-ctx.Done():
+		if !sleep.For(ctx, quorumPoll) {
 			q.log.Warn("no other voter returned in time; stopping although the quorum is lost")
 		}
 	}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -40,11 +41,7 @@ func backupError(err error) error {
 	case errors.Is(err, backup.ErrBusy):
 		return api.ErrBusy
 	case errors.As(err, &not):
-		name := not.Name
-		if name == "" {
-			name = string(not.Leader)
-		}
-		return &api.NotLeaderError{Name: name, APIAddress: not.APIAddress}
+		return &api.NotLeaderError{Name: cmp.Or(not.Name, string(not.Leader)), APIAddress: not.APIAddress}
 	}
 	return err
 }

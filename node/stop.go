@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 )
 
 // Drain makes the gateway report that it is not ready, and closes the channel of Drained, so that the owner calls Close. It returns at once and
@@ -92,11 +94,9 @@ func (n *Node) awaitDuties(ctx context.Context) {
 	if end, ok := ctx.Deadline(); ok {
 		left = min(left, time.Until(end))
 	}
-	enough := time.NewTimer(max(time.Second, left/2))
-	defer enough.Stop()
 	select {
 	case <-ended:
-	case <-enough.C:
+	case <-time.After(max(time.Second, left/2)):
 		n.log.Warn("a background task did not stop in time", "backup_dir", n.config.Backup.Dir)
 	}
 }
@@ -116,14 +116,7 @@ func (n *Node) releaseDevices(ctx context.Context) {
 		s.Delay, s.ServerReference = 0, ""
 	}
 	n.log.Info("draining", "delay", s.Delay, "close_rate", s.CloseRate, "timeout", s.Timeout)
-	if s.Delay > 0 {
-		delay := time.NewTimer(s.Delay)
-		defer delay.Stop()
-		select {
-		case <-delay.C:
-		case <-ctx.Done():
-		}
-	}
+	sleep.For(ctx, s.Delay)
 	if err := n.devices.Drain(ctx, s.CloseRate, s.ServerReference); err != nil {
 		n.log.Warn("not all sessions closed in time; the rest is cut off", "error", err, "took", time.Since(begin).Round(time.Millisecond))
 		return

@@ -7,6 +7,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/fleet"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 )
 
 // sendCanaries moves connected devices ahead of their turn until one has arrived. A probe cannot show that the target
@@ -52,7 +53,7 @@ func (w *worker) checkResume(ctx context.Context, m *fsm.Move) time.Duration {
 		w.mayGoOn = true
 		return 0
 	}
-	pause(ctx, firstLook)
+	sleep.For(ctx, firstLook)
 	keys := collectKeys(w.arrivals.overdue)
 	keys = keys[:fitting(keys)]
 	states, _ := w.fleet.FindDevices(ctx, keys, firstLook)

@@ -1,6 +1,7 @@
 package moves
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -31,12 +32,7 @@ func specOf(in *client.MoveSpec) (fsm.MoveSpec, error) {
 			return s, fsm.NewError(fsm.CodeInvalid, "close", "must be disconnect, close or next_connect")
 		}
 	}
-	if s.Rate == 0 {
-		s.Rate = fsm.DefaultMoveRate
-	}
-	if s.Arrive == 0 {
-		s.Arrive = fsm.DefaultMoveArrive
-	}
+	s.Rate, s.Arrive = cmp.Or(s.Rate, fsm.DefaultMoveRate), cmp.Or(s.Arrive, fsm.DefaultMoveArrive)
 	s.Share = shareOf(in.Percent)
 	if in.Percent != 0 && s.Share == 0 {
 		s.Share = math.MaxUint32 // which the tables refuse by its name

@@ -274,13 +274,3 @@ func (w *worker) change(ctx context.Context, c *fsm.ChangeMove) time.Duration {
 	}
 	return minPause
 }
-
-// pause waits for a while or until ctx ends.
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
-}

@@ -21,11 +21,9 @@ func (p *Peer) Abandon() {
 			c.stream.CloseAll()
 		}
 	}()
-	t := time.NewTimer(abandonWait)
-	defer t.Stop()
 	select {
 	case <-done:
-	case <-t.C: // a goodbye of TLS to somebody who reads nothing; listeners come first
+	case <-time.After(abandonWait): // a goodbye of TLS to somebody who reads nothing; listeners come first
 	}
 }
 

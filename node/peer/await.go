@@ -83,10 +83,8 @@ func (q *proposals) drain(d time.Duration) {
 	idle := make(chan struct{})
 	q.idle = idle
 	q.mu.Unlock()
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
 	case <-idle:
-	case <-t.C:
+	case <-time.After(d):
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer/link"
 )
 
@@ -58,7 +59,7 @@ func (p *proposer) makeBarrier(ctx context.Context) (uint64, error) {
 		if err == nil || ctx.Err() != nil {
 			return index, err
 		}
-		pause(ctx, p.timing.Heartbeat/10)
+		sleep.For(ctx, p.timing.Heartbeat/10)
 	}
 }
 

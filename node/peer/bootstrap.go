@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer/datadir"
 	"github.com/turnout-mqtt/turnout/node/peer/durable"
 	"github.com/turnout-mqtt/turnout/node/peer/gossip"
@@ -286,7 +287,7 @@ func (m *membership) deliver(rec bootstrapRecord) {
 			return err == nil || m.replaced(v.ID)
 		})
 		if len(missing) > 0 {
-			pause(m.ctx, wait)
+			sleep.For(m.ctx, wait)
 		}
 		if m.ctx.Err() != nil {
 			return

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 )
 
 // callers decides whether a gateway that names this cluster is still a member. The link asks it for every call of a
@@ -66,7 +67,7 @@ func (c *callers) awaitLeaderLog(ctx context.Context) error {
 	}
 	status, err := c.statusOf(ctx, leader)
 	for err == nil && node.LastIndex() < status.Applied {
-		pause(ctx, c.timing.Heartbeat/10)
+		sleep.For(ctx, c.timing.Heartbeat/10)
 		err = ctx.Err()
 	}
 	return err

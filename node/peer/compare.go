@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer/link"
 )
 
@@ -57,7 +58,7 @@ func (d *duties) compareTables(ctx context.Context) {
 	for ctx.Err() == nil {
 		d.compareAll(ctx, differ)
 		d.alarms.set(alarmDiffer, differText(differ))
-		pause(ctx, d.timing.Compare)
+		sleep.For(ctx, d.timing.Compare)
 	}
 }
 
@@ -74,7 +75,7 @@ func (d *duties) compareAll(ctx context.Context, differ map[fsm.GatewayID]string
 	ctx, cancel := context.WithTimeout(ctx, compareWait)
 	defer cancel()
 	own := d.rememberSums(ctx)
-	pause(ctx, d.timing.Tick/10) // the others are a little behind
+	sleep.For(ctx, d.timing.Tick/10) // the others are a little behind
 	replies := d.askChecksums(ctx)
 	for _, r := range replies {
 		if r != nil && d.tables.WaitIndex(ctx, r.Index) != nil {

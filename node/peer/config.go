@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -148,10 +149,7 @@ func loopback(address string) bool {
 
 // advertised returns the address to give to others for a listener that is bound to bound.
 func advertised(configured, advertise string, bound net.Addr) (string, error) {
-	if advertise == "" {
-		advertise = configured
-	}
-	host, port, err := net.SplitHostPort(advertise)
+	host, port, err := net.SplitHostPort(cmp.Or(advertise, configured))
 	if err != nil {
 		return "", fmt.Errorf("split address: %w", err)
 	}

@@ -226,13 +226,11 @@ func (n *raftNode) halt(c *consensus) error {
 	if c.waits.Load() && !n.diskHealth().Hung {
 		wait += restoreStop
 	}
-	t := time.NewTimer(wait)
-	defer t.Stop()
 	defer c.transport.CloseStreams()
 	select {
 	case <-c.ended:
 		return c.haltErr
-	case <-t.C:
+	case <-time.After(wait):
 		return c.stuckError()
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer/link"
 )
 
@@ -86,7 +87,7 @@ func (p *Peer) checkContact(ctx context.Context, c Contact) error {
 		if err == nil || errors.Is(err, errAway) || attempt == contactAttempts {
 			return err
 		}
-		pause(ctx, contactRetry)
+		sleep.For(ctx, contactRetry)
 	}
 }
 

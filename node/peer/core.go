@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/peer/gossip"
 	"github.com/turnout-mqtt/turnout/node/peer/link"
@@ -104,6 +106,21 @@ func (c *core) statusOf(ctx context.Context, at link.Target) (statusReply, error
 		return statusReply{}, errors.New("another gateway answers")
 	}
 	return reply, nil
+}
+
+// askServers asks the other servers for their status, all at once. It passes each result to onResult, with the index
+// of the server. These calls may run at the same time.
+func (c *core) askServers(ctx context.Context, servers []raft.Server, onResult func(int, statusReply, error)) {
+	var asked sync.WaitGroup
+	for i, s := range servers {
+		if at, err := link.ParseTarget(string(s.Address)); err == nil && at.ID != c.id {
+			asked.Go(func() {
+				status, err := c.statusOf(ctx, at)
+				onResult(i, status, err)
+			})
+		}
+	}
+	asked.Wait()
 }
 
 // tasks are the goroutines that Close waits for, and what Abandon closes.

@@ -87,13 +87,11 @@ func (d *diskWatch) run() {
 			offered = time.Now()
 			d.stepAside()
 		}
-		t := time.NewTimer(step)
 		select {
-		case <-t.C:
+		case <-time.After(step):
 		case <-d.store.Changed():
 		case <-d.ctx.Done():
 		}
-		t.Stop()
 	}
 }
 
@@ -172,12 +170,10 @@ func (c *core) within(f func()) bool {
 		f()
 		close(done)
 	}()
-	t := time.NewTimer(c.stopWait())
-	defer t.Stop()
 	select {
 	case <-done:
 		return true
-	case <-t.C:
+	case <-time.After(c.stopWait()):
 		return false
 	}
 }

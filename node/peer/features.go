@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer/link"
 )
 
@@ -41,7 +42,7 @@ func (l *levels) keepRaised(ctx context.Context) {
 			}
 		}
 		if !raised { // after a raise, check at once whether there is one more
-			pause(ctx, l.timing.Tick)
+			sleep.For(ctx, l.timing.Tick)
 		}
 	}
 }

@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 )
 
 // follow runs until Close. It notices when the tables have caught up with a leader, and restarts Raft if a handover of leadership is stuck.
 func (n *raftNode) follow() {
-	for n.ctx.Err() == nil {
-		pause(n.ctx, n.timing.Tick)
+	for sleep.For(n.ctx, n.timing.Tick) {
 		c := n.raft.Load()
 		if c == nil || n.ctx.Err() != nil {
 			continue

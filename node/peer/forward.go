@@ -100,11 +100,15 @@ func (p *proposer) checkForwarded(c *consensus, cmd fsm.Command) error {
 	if _, ok := cmd.(*fsm.RaiseFeatures); ok {
 		return link.Refuse(fsm.CodeInvalid, "only the leader raises the feature level")
 	}
-	err := p.levels.check(c, p.levelOf(cmd))
+	return convertToCallError(p.levels.check(c, p.levelOf(cmd)), "the leader's term has just begun")
+}
+
+// convertToCallError prepares an error for the gateway that called the leader. noLeader explains errNotProposed.
+func convertToCallError(err error, noLeader string) error {
 	var refused *fsm.Error
 	switch {
 	case errors.Is(err, errNotProposed):
-		return link.Refuse(fsm.CodeNoLeader, "the leader's term has just begun")
+		return link.Refuse(fsm.CodeNoLeader, "%s", noLeader)
 	case errors.As(err, &refused):
 		return &link.CallError{Code: refused.Code, Message: refused.Message}
 	}

@@ -5,12 +5,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
-	"github.com/turnout-mqtt/turnout/node/peer/link"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 )
 
 // A follower can answer and yet apply nothing: replication to it may stop for good while heartbeats go on (raft issues 611 and 612). Nobody else would
@@ -47,27 +46,17 @@ func (d *duties) watchFollowers(ctx context.Context) {
 			}
 		}
 		d.alarms.set(alarmStill, text)
-		pause(ctx, lagRound*d.timing.Tick)
+		sleep.For(ctx, lagRound*d.timing.Tick)
 	}
 }
 
 // askFollowers asks every other server for its status, all at once.
 func (d *duties) askFollowers(ctx context.Context, c *consensus) []report {
-	servers := c.servers()
+	servers, due := c.servers(), c.AppliedIndex()
 	reports := make([]report, len(servers))
-	var asked sync.WaitGroup
-	for i, s := range servers {
-		at, err := link.ParseTarget(string(s.Address))
-		if err != nil || at.ID == d.id {
-			continue
-		}
-		asked.Go(func() {
-			r := report{id: s.ID, due: c.AppliedIndex()}
-			r.status, r.err = d.statusOf(ctx, at)
-			reports[i] = r
-		})
-	}
-	asked.Wait()
+	d.askServers(ctx, servers, func(i int, status statusReply, err error) {
+		reports[i] = report{id: servers[i].ID, status: status, err: err, due: due}
+	})
 	return slices.DeleteFunc(reports, func(r report) bool { return r.id == "" })
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 )
 
 // leaders follows who leads the cluster, as far as this gateway knows. It keeps the alarm about a missing leader.
@@ -65,6 +66,6 @@ func (l *leaders) run() {
 			l.metrics.leaderChanges.Inc()
 		}
 		l.alarms.set(alarmLeader, l.alarm())
-		pause(l.ctx, l.timing.Tick)
+		sleep.For(l.ctx, l.timing.Tick)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 )
 
 // terms gives each term in which this gateway leads a context.
@@ -113,7 +114,7 @@ func (l *leadership) runWhileLeader(ctx context.Context, duty func(context.Conte
 		}
 		if !ended {
 			// The duty returned early, or Raft lost leadership and has not said so yet. Do not try again in a tight loop.
-			pause(ctx, l.timing.Tick)
+			sleep.For(ctx, l.timing.Tick)
 		}
 	}
 }
@@ -141,7 +142,7 @@ func (l *leadership) establish(ctx context.Context) bool {
 			return false
 		}
 		l.logger.Warn("leader not ready", "error", err)
-		pause(ctx, l.timing.Tick)
+		sleep.For(ctx, l.timing.Tick)
 	}
 	return false
 }
@@ -179,14 +180,4 @@ func (l *leadership) applyOwn(ctx context.Context, cmd fsm.Command) error {
 		return err
 	}
 	return res.Err()
-}
-
-// pause waits for a while or until ctx ends.
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
 }

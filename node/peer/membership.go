@@ -110,13 +110,11 @@ func (m *membership) enrol() {
 	var seen view
 	for m.raft.Load() == nil && m.ctx.Err() == nil {
 		m.tryEnrol(&seen)
-		t := time.NewTimer(m.timing.Tick)
 		select {
 		case <-m.gossip.Changed():
-		case <-t.C:
+		case <-time.After(m.timing.Tick):
 		case <-m.ctx.Done():
 		}
-		t.Stop()
 	}
 }
 

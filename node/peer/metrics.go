@@ -28,11 +28,11 @@ type Metrics struct {
 	compared      *prometheus.CounterVec
 	lag           *prometheus.GaugeVec // of the gateways of the roster, on the leader
 
-	figures  []figure
-	labelled labelled
-	peer     atomic.Pointer[Peer]
-	descs    struct {
+	figures []figure
+	peer    atomic.Pointer[Peer]
+	descs   struct {
 		state, leader, term, applied, contact, peers, gossip, ready, alarm, expiry, skew *prometheus.Desc
+		leaderInfo, devices                                                              *prometheus.Desc
 	}
 }
 
@@ -64,7 +64,7 @@ func NewMetrics(r prometheus.Registerer) (*Metrics, error) {
 		lag: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "turnout_gateway_lag_entries", Help: "Entries by which a gateway's tables were behind the leader's at the last comparison, by id; on the leader alone.",
 		}, []string{"gateway"}),
-		figures: figures(), labelled: newLabelled(),
+		figures: figures(),
 	}
 	for _, result := range []string{outcomeOK, outcomeRefused, outcomeNoLeader, outcomeUnknown} {
 		m.proposals.WithLabelValues(result)
@@ -92,6 +92,9 @@ func NewMetrics(r prometheus.Registerer) (*Metrics, error) {
 		"When this gateway's certificate or its authority ends, whichever is first; absent without TLS.", nil, nil)
 	d.skew = prometheus.NewDesc("turnout_peer_clock_skew_seconds",
 		"How far the clock that differs most is ahead of this gateway's, negative when behind; absent until one was compared.", nil, nil)
+	d.leaderInfo = prometheus.NewDesc("turnout_raft_leader_info",
+		"1 for the gateway that leads as far as this one knows, by id and name; absent when none does.", []string{"gateway", "name"}, nil)
+	d.devices = prometheus.NewDesc("turnout_cluster_devices", "Device records that name a broker cluster.", []string{"cluster"}, nil)
 	if r == nil {
 		return m, nil
 	}
@@ -108,13 +111,12 @@ func NewMetrics(r prometheus.Registerer) (*Metrics, error) {
 // Describe implements prometheus.Collector.
 func (m *Metrics) Describe(ch chan<- *prometheus.Desc) {
 	d := &m.descs
-	for _, desc := range []*prometheus.Desc{d.state, d.leader, d.term, d.applied, d.contact, d.peers, d.gossip, d.ready, d.alarm, d.expiry, d.skew} {
+	for _, desc := range []*prometheus.Desc{d.state, d.leader, d.term, d.applied, d.contact, d.peers, d.gossip, d.ready, d.alarm, d.expiry, d.skew, d.leaderInfo, d.devices} {
 		ch <- desc
 	}
 	for _, f := range m.figures {
 		ch <- f.desc
 	}
-	m.labelled.describe(ch)
 }
 
 // Collect implements prometheus.Collector.
@@ -165,7 +167,13 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	for _, f := range m.figures {
 		ch <- prometheus.MustNewConstMetric(f.desc, f.kind, f.read(read))
 	}
-	m.labelled.collect(ch, read)
+	if s.Leader != "" {
+		g, _ := read.topo.Gateway(s.Leader) // without a name while the roster does not have it
+		gauge(m.descs.leaderInfo, 1, string(s.Leader), g.Name)
+	}
+	for _, c := range read.topo.Clusters { // at most fsm.MaxClusters
+		gauge(m.descs.devices, float64(p.tables.DevicesIn(c.ID)), string(c.Name))
+	}
 }
 
 func number(b bool) float64 {

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"log/slog"
 	"time"
 
@@ -79,9 +80,7 @@ func (t Timing) withDefaults() Timing {
 		{&t.Replace, 3 * time.Minute},
 		{&t.DiskSlow, 5 * time.Second}, {&t.DiskHung, 20 * time.Second}, {&t.DiskProbe, time.Second}, {&t.Alone, 10 * time.Second},
 	} {
-		if *f.field == 0 {
-			*f.field = f.standby
-		}
+		*f.field = cmp.Or(*f.field, f.standby)
 	}
 	return t
 }

@@ -5,13 +5,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/node/peer/link"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 )
 
 // maxLag is how many entries a non-voter may be behind the leader and still count as caught up.
@@ -59,7 +58,7 @@ func (d *duties) keepVoters(ctx context.Context) {
 			}
 		}
 		looked = time.Now()
-		pause(ctx, d.timing.Tick)
+		sleep.For(ctx, d.timing.Tick)
 	}
 }
 
@@ -73,19 +72,10 @@ func slept(last, now time.Time, t Timing) bool {
 func (d *duties) gather(ctx context.Context, c *consensus, seen map[raft.ServerID]observation) []serverState {
 	servers := c.servers()
 	answers, caughtUp := make([]bool, len(servers)), make([]bool, len(servers))
-	var asked sync.WaitGroup
-	for i, s := range servers {
-		at, err := link.ParseTarget(string(s.Address))
-		if err != nil || at.ID == d.id {
-			continue
-		}
-		asked.Go(func() {
-			st, err := d.statusOf(ctx, at)
-			answers[i] = err == nil && st.ClusterID == d.clusterID()
-			caughtUp[i] = answers[i] && st.Leader == d.id && st.Applied > 0 && st.Applied+maxLag >= c.AppliedIndex()
-		})
-	}
-	asked.Wait()
+	d.askServers(ctx, servers, func(i int, st statusReply, err error) {
+		answers[i] = err == nil && st.ClusterID == d.clusterID()
+		caughtUp[i] = answers[i] && st.Leader == d.id && st.Applied > 0 && st.Applied+maxLag >= c.AppliedIndex()
+	})
 	topo, now := d.tables.Topology(), time.Now()
 	out := make([]serverState, len(servers))
 	for i, s := range servers {

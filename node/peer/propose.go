@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer/link"
 )
 
@@ -117,7 +118,7 @@ func (p *proposer) replicate(ctx context.Context, need fsm.Features, entry []byt
 	defer cancel()
 	for {
 		step := p.timing.Heartbeat / 10
-		pause(hold, step/2+rand.N(step+1))
+		sleep.For(hold, step/2+rand.N(step+1))
 		if hold.Err() != nil {
 			if err := p.leaderDiskRefusal(ctx); err != nil {
 				return fsm.Result{}, err
@@ -178,13 +179,8 @@ func (p *proposer) applyHere(ctx context.Context, c *consensus, entry []byte) (f
 		return f
 	})
 	p.stuck.note(c.CurrentTerm(), err)
-	switch {
-	case err == nil:
-	case errors.Is(err, errNotProposed), errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrEnqueueTimeout), errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return fsm.Result{}, errNotProposed
-	default:
-		// Leadership was lost, a backup restored, Raft stopped, or the caller gave up. The entry may still be committed.
-		return fsm.Result{}, unknown("the outcome was not learned: " + reasonOf(err))
+	if err != nil {
+		return fsm.Result{}, classifyRaftError(err)
 	}
 	res, ok := f.Response().(fsm.Result)
 	if !ok {
@@ -194,6 +190,18 @@ func (p *proposer) applyHere(ctx context.Context, c *consensus, entry []byte) (f
 		return fsm.Result{}, unknown("the tables of the leader stopped following the log")
 	}
 	return res, nil
+}
+
+// classifyRaftError turns the error of a write to the log into nil, errNotProposed or an fsm.Error with CodeUnknown.
+func classifyRaftError(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, errNotProposed), errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrEnqueueTimeout), errors.Is(err, raft.ErrLeadershipTransferInProgress):
+		return errNotProposed
+	}
+	// Leadership was lost, a backup restored, Raft stopped, or the caller gave up. The entry may still be committed.
+	return unknown("the outcome was not learned: " + reasonOf(err))
 }
 
 func reasonOf(err error) string {

@@ -116,29 +116,3 @@ func figures() []figure {
 		func(s *scrape) float64 { return s.bolt.TxStats.GetRebalanceTime().Seconds() })
 	return out
 }
-
-// labelled are the metrics with labels that are read when somebody asks.
-type labelled struct {
-	leader, devices *prometheus.Desc
-}
-
-func newLabelled() labelled {
-	return labelled{
-		leader: prometheus.NewDesc("turnout_raft_leader_info", "1 for the gateway that leads as far as this one knows, by id and name; absent when none does.",
-			[]string{"gateway", "name"}, nil),
-		devices: prometheus.NewDesc("turnout_cluster_devices", "Device records that name a broker cluster.", []string{"cluster"}, nil),
-	}
-}
-
-func (l *labelled) describe(ch chan<- *prometheus.Desc) { ch <- l.leader; ch <- l.devices }
-
-// collect sends at most one leader and one series for each of the fsm.MaxClusters clusters.
-func (l *labelled) collect(ch chan<- prometheus.Metric, s *scrape) {
-	if id := s.status.Leader; id != "" {
-		g, _ := s.topo.Gateway(id) // without a name while the roster does not have it
-		ch <- prometheus.MustNewConstMetric(l.leader, prometheus.GaugeValue, 1, string(id), g.Name)
-	}
-	for _, c := range s.topo.Clusters {
-		ch <- prometheus.MustNewConstMetric(l.devices, prometheus.GaugeValue, float64(s.peer.tables.DevicesIn(c.ID)), string(c.Name))
-	}
-}

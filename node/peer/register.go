@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer/link"
 )
 
@@ -32,8 +33,7 @@ const (
 func (m *membership) stayRegistered() {
 	var asked time.Time
 	lost := time.Now() // since when no leader is known
-	for m.ctx.Err() == nil {
-		pause(m.ctx, m.timing.Tick)
+	for sleep.For(m.ctx, m.timing.Tick) {
 		c := m.raft.Load()
 		if c == nil || m.ctx.Err() != nil {
 			continue

@@ -2,6 +2,7 @@ package peer
 
 import (
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer/link"
 )
 
@@ -28,7 +29,7 @@ func (m *membership) rejoin() {
 		if m.raft.Load() == nil {
 			wait = m.timing.Tick
 		}
-		pause(m.ctx, wait)
+		sleep.For(m.ctx, wait)
 	}
 }
 

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer/link"
 )
 
@@ -49,7 +49,7 @@ func (a *admission) remove(ctx context.Context, r removeRequest) (index uint64, 
 		if !errors.Is(err, errNotProposed) {
 			return index, err
 		}
-		pause(ctx, a.timing.Heartbeat/4)
+		sleep.For(ctx, a.timing.Heartbeat/4)
 		if ctx.Err() != nil {
 			return 0, noLeader("nothing was changed: no leader could be reached")
 		}
@@ -100,14 +100,7 @@ func (a *admission) answerRemove(ctx context.Context, c link.Request[removeReque
 		return removeReply{}, link.Refuse(fsm.CodeNoLeader, "not the leader")
 	}
 	index, err := a.removeHere(ctx, node, c.Body)
-	var refused *fsm.Error
-	switch {
-	case errors.Is(err, errNotProposed):
-		return removeReply{}, link.Refuse(fsm.CodeNoLeader, "not the leader")
-	case errors.As(err, &refused):
-		return removeReply{}, &link.CallError{Code: refused.Code, Message: refused.Message}
-	}
-	return removeReply{Index: index}, err
+	return removeReply{Index: index}, convertToCallError(err, "not the leader")
 }
 
 // removeHere removes a gateway as the leader. It returns the index of the change of the roster, 0 if there was no row.
@@ -138,7 +131,7 @@ func (a *admission) removeHere(ctx context.Context, c *consensus, r removeReques
 			return 0, errNotProposed // the new leader must remove this gateway
 		}
 		err := a.await(ctx, func() raft.Future { return c.RemoveServer(raft.ServerID(id), f.Index(), enqueueWait) })
-		if err := changeError(err); err != nil {
+		if err := classifyRaftError(err); err != nil {
 			return 0, err
 		}
 		a.logger.Warn("gateway removed", "removed", id, "voter", servers[i].Suffrage == raft.Voter, "force", force)
@@ -175,17 +168,6 @@ func (a *admission) tellRemoved(s raft.Server) {
 	}
 }
 
-// changeError turns the error of a configuration change into nil, errNotProposed or an fsm.Error with CodeUnknown.
-func changeError(err error) error {
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, errNotProposed), errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrEnqueueTimeout), errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return errNotProposed
-	}
-	return unknown("the outcome was not learned: " + reasonOf(err))
-}
-
 // seen is what a server just answered to the leader.
 type seen struct {
 	answers  bool
@@ -196,23 +178,14 @@ type seen struct {
 // lookAt asks all servers at once.
 func (a *admission) lookAt(ctx context.Context, servers []raft.Server) []seen {
 	out := make([]seen, len(servers))
-	var asked sync.WaitGroup
-	for i, s := range servers {
-		if s.ID == raft.ServerID(a.id) {
-			out[i] = seen{answers: true, draining: a.draining.Load()}
-			continue
-		}
-		at, err := link.ParseTarget(string(s.Address))
-		if err != nil {
-			continue
-		}
-		asked.Go(func() {
-			if st, err := a.statusOf(ctx, at); err == nil && st.ClusterID == a.clusterID() {
-				out[i] = seen{answers: true, draining: st.Draining, applied: st.Applied}
-			}
-		})
+	if self := slices.IndexFunc(servers, func(s raft.Server) bool { return s.ID == raft.ServerID(a.id) }); self >= 0 {
+		out[self] = seen{answers: true, draining: a.draining.Load()}
 	}
-	asked.Wait()
+	a.askServers(ctx, servers, func(i int, st statusReply, err error) {
+		if err == nil && st.ClusterID == a.clusterID() {
+			out[i] = seen{answers: true, draining: st.Draining, applied: st.Applied}
+		}
+	})
 	return out
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer/datadir"
 )
 
@@ -299,7 +300,7 @@ func write(t *testing.T, gs ...*gateway) *writers {
 					w.acknowledged[fsm.DeviceKey(key)] = true
 					w.mu.Unlock()
 				}
-				pause(ctx, 5*time.Millisecond)
+				sleep.For(ctx, 5*time.Millisecond)
 			}
 		})
 	}
@@ -354,7 +355,7 @@ func watchVoters(t *testing.T, g *gateway) (stop func()) {
 				t.Errorf("%d voters", v)
 				return
 			}
-			pause(ctx, time.Millisecond)
+			sleep.For(ctx, time.Millisecond)
 		}
 	})
 	return func() { cancel(); done.Wait() }

@@ -1,6 +1,10 @@
 package peer
 
-import "time"
+import (
+	"time"
+
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
+)
 
 // securityWatch keeps the alarms about clocks, certificates and gossip.
 type securityWatch struct {
@@ -22,6 +26,6 @@ func (s *securityWatch) run() {
 		s.alarms.set(alarmClock, s.clocks.alarm(s.timing.Skew, 3*s.timing.Watch))
 		s.alarms.set(alarmKey, s.files.keyAlarm())
 		s.alarms.set(alarmConflict, s.gossip.Conflict(s.timing.Conflict))
-		pause(s.ctx, s.timing.Tick)
+		sleep.For(s.ctx, s.timing.Tick)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer/link"
 )
 
@@ -207,6 +208,6 @@ func (p *Peer) waitFor(ctx context.Context, other link.Target, index uint64) boo
 		if !errors.As(err, &answered) || answered.Code != fsm.CodeTimeout || ctx.Err() != nil {
 			return false
 		}
-		pause(ctx, p.timing.Tick/10) // a gateway that is stopping answers immediately
+		sleep.For(ctx, p.timing.Tick/10) // a gateway that is stopping answers immediately
 	}
 }

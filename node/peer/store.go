@@ -3,6 +3,7 @@ package peer
 import (
 	"github.com/hashicorp/raft"
 
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer/datadir"
 	"github.com/turnout-mqtt/turnout/node/peer/raftstore"
 )
@@ -25,15 +26,14 @@ func (n *raftNode) openStore() (err error) {
 
 // watchLog runs until Close and bounds the log in bytes.
 func (n *raftNode) watchLog() {
-	for n.ctx.Err() == nil {
-		pause(n.ctx, n.timing.Tick)
+	for sleep.For(n.ctx, n.timing.Tick) {
 		c := n.raft.Load()
 		if c == nil || n.ctx.Err() != nil {
 			continue
 		}
 		if err := n.compactor.Compact(n.ctx, c, c.maxTrailing); err != nil && n.ctx.Err() == nil {
 			n.logger.Warn("log not compacted", "error", err)
-			pause(n.ctx, compactRetry*n.timing.Tick)
+			sleep.For(n.ctx, compactRetry*n.timing.Tick)
 		}
 	}
 }

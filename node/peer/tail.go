@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 )
 
 // loadTables loads everything into the tables that this gateway knows to be committed: the newest snapshot, and the log after it up to the entry that
@@ -82,7 +84,7 @@ func (n *raftNode) recall(ctx context.Context) error {
 			n.logger.Info("no leader tells whether the end of the log is committed; it is left out until one does", "tables", n.tables.Index(), "log", last)
 			return nil
 		}
-		pause(ctx, recallPoll)
+		sleep.For(ctx, recallPoll)
 		if err := cmp.Or(ctx.Err(), n.ctx.Err()); err != nil {
 			return fmt.Errorf("recall the log: %w", err)
 		}
@@ -119,7 +121,7 @@ func (n *raftNode) lastCommand() (uint64, error) {
 func (n *raftNode) watchCommitted() {
 	noted, _ := n.store.Committed() // after a start Raft applies the log again from the snapshot, and the note must not go back
 	for failing, ended := false, false; !ended; {
-		pause(n.ctx, n.timing.Tick)
+		sleep.For(n.ctx, n.timing.Tick)
 		ended = n.ctx.Err() != nil
 		c := n.raft.Load()
 		if c == nil {
