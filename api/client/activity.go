@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"strconv"
 	"time"
 )
 
@@ -43,18 +42,9 @@ type RankedSession struct {
 
 // RankSessions returns the busiest sessions of all gateways. It takes at least q.Window.
 func (c *Client) RankSessions(ctx context.Context, q RankingQuery) (SessionRanking, error) {
-	v := url.Values{"window": {q.Window.String()}}
-	for name, s := range map[string]string{"cluster": q.Cluster, "node": q.Node, "gateway": q.Gateway, "by": q.By} {
-		if s != "" {
-			v.Set(name, s)
-		}
-	}
-	if q.Limit > 0 {
-		v.Set("limit", strconv.Itoa(q.Limit))
-	}
-	var out SessionRanking
-	err := c.do(ctx, request{method: http.MethodGet, path: "/v1/sessions:top", query: v}, q.Window, &out)
-	return out, err
+	v := filters(map[string]string{"cluster": q.Cluster, "node": q.Node, "gateway": q.Gateway, "by": q.By}, 0, q.Limit)
+	v.Set("window", q.Window.String())
+	return call[SessionRanking](ctx, c, request{method: http.MethodGet, path: "/v1/sessions:top", query: v}, q.Window)
 }
 
 // The states of DevicePresence.
@@ -87,7 +77,6 @@ func (c *Client) Presence(ctx context.Context, keys []string) ([]DevicePresence,
 	if err != nil {
 		return nil, fmt.Errorf("encode keys: %w", err)
 	}
-	var out PresenceList
-	err = c.get(ctx, "/v1/devices:presence", nil, url.Values{"keys": {string(list)}}, &out)
+	out, err := get[PresenceList](ctx, c, "/v1/devices:presence", nil, url.Values{"keys": {string(list)}})
 	return out.Items, err
 }

@@ -8,16 +8,13 @@ import (
 
 // Clusters lists the broker clusters.
 func (c *Client) Clusters(ctx context.Context) ([]Cluster, error) {
-	var out ClusterList
-	err := c.read(ctx, "/v1/clusters", nil, nil, &out)
+	out, err := read[ClusterList](ctx, c, "/v1/clusters", nil, nil)
 	return out.Items, err
 }
 
 // Cluster returns one broker cluster.
 func (c *Client) Cluster(ctx context.Context, name string) (Cluster, error) {
-	var out Cluster
-	err := c.read(ctx, "/v1/clusters", []string{name}, nil, &out)
-	return out, err
+	return read[Cluster](ctx, c, "/v1/clusters", []string{name}, nil)
 }
 
 // PutCluster adds a broker cluster or replaces its spec.
@@ -27,9 +24,7 @@ func (c *Client) PutCluster(ctx context.Context, name string, spec ClusterSpec, 
 
 // CheckCluster has the gateway test a spec: the files that it refers to, the management URLs and the nodes. Nothing is stored.
 func (c *Client) CheckCluster(ctx context.Context, name string, spec ClusterSpec) (ClusterCheck, error) {
-	var out ClusterCheck
-	err := c.do(ctx, request{method: http.MethodPost, path: "/v1/clusters", segments: []string{name, "check"}, body: spec}, 0, &out)
-	return out, err
+	return call[ClusterCheck](ctx, c, request{method: http.MethodPost, path: "/v1/clusters", segments: []string{name, "check"}, body: spec}, 0)
 }
 
 // DeleteCluster removes a cluster that no device and no policy refers to.
@@ -39,23 +34,18 @@ func (c *Client) DeleteCluster(ctx context.Context, name string, w WriteOptions)
 
 // Nodes lists the members of a cluster.
 func (c *Client) Nodes(ctx context.Context, cluster string) ([]Node, error) {
-	var out NodeList
-	err := c.read(ctx, "/v1/clusters", []string{cluster, "nodes"}, nil, &out)
+	out, err := read[NodeList](ctx, c, "/v1/clusters", []string{cluster, "nodes"}, nil)
 	return out.Items, err
 }
 
 // Node returns one member of a cluster.
 func (c *Client) Node(ctx context.Context, cluster, node string) (Node, error) {
-	var out Node
-	err := c.read(ctx, "/v1/clusters", []string{cluster, "nodes", node}, nil, &out)
-	return out, err
+	return read[Node](ctx, c, "/v1/clusters", []string{cluster, "nodes", node}, nil)
 }
 
 // NodeFailures asks all gateways which nodes of a cluster they cannot use.
 func (c *Client) NodeFailures(ctx context.Context, cluster string) (NodeFailureList, error) {
-	var out NodeFailureList
-	err := c.get(ctx, "/v1/clusters", []string{cluster, "failures"}, nil, &out)
-	return out, err
+	return get[NodeFailureList](ctx, c, "/v1/clusters", []string{cluster, "failures"}, nil)
 }
 
 // DrainNode starts or ends the draining of a node.
@@ -75,9 +65,7 @@ func (c *Client) DeleteNode(ctx context.Context, cluster, node string, w WriteOp
 
 // Policy returns the policy for unknown devices.
 func (c *Client) Policy(ctx context.Context) (Policy, error) {
-	var out Policy
-	err := c.read(ctx, "/v1/policy", nil, nil, &out)
-	return out, err
+	return read[Policy](ctx, c, "/v1/policy", nil, nil)
 }
 
 // PutPolicy replaces the policy for unknown devices.
@@ -87,9 +75,7 @@ func (c *Client) PutPolicy(ctx context.Context, p PolicyPut, w WriteOptions) (Wr
 
 // Settings returns the replicated settings.
 func (c *Client) Settings(ctx context.Context) (Settings, error) {
-	var out Settings
-	err := c.read(ctx, "/v1/settings", nil, nil, &out)
-	return out, err
+	return read[Settings](ctx, c, "/v1/settings", nil, nil)
 }
 
 // PatchSettings changes the replicated settings.
@@ -99,46 +85,37 @@ func (c *Client) PatchSettings(ctx context.Context, s SettingsPatch, w WriteOpti
 
 // Gateways returns the roster.
 func (c *Client) Gateways(ctx context.Context) ([]Gateway, error) {
-	var out GatewayList
-	err := c.read(ctx, "/v1/gateways", nil, nil, &out)
+	out, err := read[GatewayList](ctx, c, "/v1/gateways", nil, nil)
 	return out.Items, err
 }
 
 // DeleteGateway takes a gateway out of the cluster for good. One that answers and is not draining is in use, unless force; one whose vote the
 // others cannot do without is in any case.
 func (c *Client) DeleteGateway(ctx context.Context, id string, force bool, w WriteOptions) (WriteResult, error) {
-	query := w.query()
-	if force {
-		query.Set("force", "true")
-	}
-	var res WriteResult
-	err := c.do(ctx, request{method: http.MethodDelete, path: "/v1/gateways", segments: []string{id}, query: query, header: w.header()}, w.wait(), &res)
-	return res, err
+	query := addFlags(w.query(), map[string]bool{"force": force})
+	return call[WriteResult](ctx, c, request{method: http.MethodDelete, path: "/v1/gateways", segments: []string{id}, query: query, header: w.header()}, w.wait())
 }
 
 // Status returns what the gateway says of itself.
 func (c *Client) Status(ctx context.Context) (Status, error) {
-	var out Status
-	err := c.get(ctx, "/v1/status", nil, nil, &out)
-	return out, err
+	return get[Status](ctx, c, "/v1/status", nil, nil)
 }
 
 // Token returns name and role of the client's token.
 func (c *Client) Token(ctx context.Context) (Token, error) {
-	var out Token
-	err := c.get(ctx, "/v1/token", nil, nil, &out)
-	return out, err
+	return get[Token](ctx, c, "/v1/token", nil, nil)
 }
 
 // Alarms asks all gateways for the alarms that are on.
 func (c *Client) Alarms(ctx context.Context) (AlarmList, error) {
-	var out AlarmList
-	err := c.get(ctx, "/v1/alarms", nil, nil, &out)
-	return out, err
+	return get[AlarmList](ctx, c, "/v1/alarms", nil, nil)
 }
 
 // Health returns nil when the gateway's process answers.
-func (c *Client) Health(ctx context.Context) error { return c.get(ctx, "/healthz", nil, nil, nil) }
+func (c *Client) Health(ctx context.Context) error {
+	_, err := get[unparsed](ctx, c, "/healthz", nil, nil)
+	return err
+}
 
 // Ready asks whether the gateway is ready. Not ready is an answer, not an error.
 func (c *Client) Ready(ctx context.Context) (Readiness, error) {

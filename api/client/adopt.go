@@ -62,8 +62,6 @@ func (a *Adoption) AddSkip(skip AdoptSkip) {
 
 // AdoptPage records one page of a cluster's clients. It is safe to repeat.
 func (c *Client) AdoptPage(ctx context.Context, cluster string, r AdoptRequest) (Adoption, error) {
-	var out Adoption
 	req := request{method: http.MethodPost, path: "/v1/clusters", segments: []string{cluster, "adopt"}, body: r}
-	err := c.do(ctx, req, 90*time.Second, &out)
-	return out, err
+	return call[Adoption](ctx, c, req, 90*time.Second)
 }

@@ -68,15 +68,13 @@ type OtherTopics struct {
 }
 
 // Applications lists the applications of all gateways, without their filters and legs.
-func (c *Client) Applications(ctx context.Context) (out ApplicationList, err error) {
-	err = c.read(ctx, "/v1/applications", nil, nil, &out)
-	return out, err
+func (c *Client) Applications(ctx context.Context) (ApplicationList, error) {
+	return read[ApplicationList](ctx, c, "/v1/applications", nil, nil)
 }
 
 // Application returns the application with this [Application.ID].
-func (c *Client) Application(ctx context.Context, id string) (out Application, err error) {
-	err = c.read(ctx, "/v1/applications", []string{id}, nil, &out)
-	return out, err
+func (c *Client) Application(ctx context.Context, id string) (Application, error) {
+	return read[Application](ctx, c, "/v1/applications", []string{id}, nil)
 }
 
 // RemoveApplication disconnects an application and forgets its subscriptions.

@@ -22,10 +22,9 @@ type CarryReason struct {
 }
 
 // ForceDeleteCluster is DeleteCluster, also if sessions wait there to be carried. Their messages are lost.
-func (c *Client) ForceDeleteCluster(ctx context.Context, name string, w WriteOptions) (res WriteResult, err error) {
+func (c *Client) ForceDeleteCluster(ctx context.Context, name string, w WriteOptions) (WriteResult, error) {
 	r := request{method: http.MethodDelete, path: "/v1/clusters", segments: []string{name}}
 	r.query, r.header = w.query(), w.header()
 	r.query.Set("force", "true")
-	err = c.do(ctx, r, w.wait(), &res)
-	return res, err
+	return call[WriteResult](ctx, c, r, w.wait())
 }

@@ -23,7 +23,5 @@ type CertificateList struct {
 
 // Certificates asks all gateways for the certificates that they use.
 func (c *Client) Certificates(ctx context.Context) (CertificateList, error) {
-	var out CertificateList
-	err := c.get(ctx, "/v1/certificates", nil, nil, &out)
-	return out, err
+	return get[CertificateList](ctx, c, "/v1/certificates", nil, nil)
 }

@@ -65,7 +65,5 @@ func (q *ChangeQuery) values() url.Values {
 
 // ChangePage returns one page of the history of changes.
 func (c *Client) ChangePage(ctx context.Context, q ChangeQuery) (ChangePage, error) {
-	var out ChangePage
-	err := c.read(ctx, "/v1/changes", nil, q.values(), &out)
-	return out, err
+	return read[ChangePage](ctx, c, "/v1/changes", nil, q.values())
 }

@@ -195,16 +195,25 @@ func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 	return nil, readProblem(resp)
 }
 
-// do sends a request and decodes the JSON answer into out, which may be nil. extra is added to the client's timeout.
-func (c *Client) do(ctx context.Context, r request, extra time.Duration, out any) error {
+// call sends a request and decodes the JSON answer. extra is added to the client's timeout.
+func call[T any](ctx context.Context, c *Client, r request, extra time.Duration) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout+extra)
 	defer cancel()
+	return callUnbounded[T](ctx, c, r)
+}
+
+// unparsed is the type of an answer whose body does not matter, and need not be JSON.
+type unparsed struct{}
+
+// callUnbounded is call without the client's timeout, for requests that upload a stream.
+func callUnbounded[T any](ctx context.Context, c *Client, r request) (out T, err error) {
 	resp, err := c.send(ctx, r)
 	if err != nil {
-		return err
+		return out, err
 	}
 	defer resp.Body.Close()
-	return decodeAnswer(resp, out)
+	err = decodeAnswer(resp, &out)
+	return out, err
 }
 
 func decodeAnswer(resp *http.Response, out any) error {
@@ -219,7 +228,8 @@ func decodeAnswer(resp *http.Response, out any) error {
 		return fmt.Errorf("read answer: %w", err)
 	case len(b) > limit:
 		return fmt.Errorf("read answer: more than %d bytes", limit)
-	case out == nil:
+	}
+	if _, ok := out.(*unparsed); ok {
 		return nil
 	}
 	if err := json.Unmarshal(b, out); err != nil {
@@ -245,9 +255,7 @@ func readProblem(resp *http.Response) error {
 
 // write sends a change and returns its result.
 func (c *Client) write(ctx context.Context, method, path string, segments []string, body any, w WriteOptions) (WriteResult, error) {
-	var res WriteResult
-	err := c.do(ctx, request{method: method, path: path, segments: segments, query: w.query(), header: w.header(), body: body}, w.wait(), &res)
-	return res, err
+	return call[WriteResult](ctx, c, request{method: method, path: path, segments: segments, query: w.query(), header: w.header(), body: body}, w.wait())
 }
 
 func (w WriteOptions) wait() time.Duration {
@@ -267,8 +275,8 @@ const (
 )
 
 // read is get for what the tables hold.
-func (c *Client) read(ctx context.Context, path string, segments []string, query url.Values, out any) error {
-	return c.get(ctx, path, segments, c.consistency(query), out)
+func read[T any](ctx context.Context, c *Client, path string, segments []string, query url.Values) (T, error) {
+	return get[T](ctx, c, path, segments, c.consistency(query))
 }
 
 // consistency adds to a query what the client was told to ask of reads.
@@ -283,6 +291,6 @@ func (c *Client) consistency(query url.Values) url.Values {
 	return query
 }
 
-func (c *Client) get(ctx context.Context, path string, segments []string, query url.Values, out any) error {
-	return c.do(ctx, request{method: http.MethodGet, path: path, segments: segments, query: query}, 0, out)
+func get[T any](ctx context.Context, c *Client, path string, segments []string, query url.Values) (T, error) {
+	return call[T](ctx, c, request{method: http.MethodGet, path: path, segments: segments, query: query}, 0)
 }

@@ -89,16 +89,12 @@ func (q *ConnectionQuery) values() url.Values {
 
 // Connections returns what the gateways remember of devices that connected, were refused or left.
 func (c *Client) Connections(ctx context.Context, q ConnectionQuery) (ConnectionList, error) {
-	var out ConnectionList
-	err := c.get(ctx, "/v1/connections", nil, q.values(), &out)
-	return out, err
+	return get[ConnectionList](ctx, c, "/v1/connections", nil, q.values())
 }
 
 // CountConnections counts the same by reason, client_id, username, source, cluster or listener.
 func (c *Client) CountConnections(ctx context.Context, by string, q ConnectionQuery) (ConnectionCounts, error) {
 	v := q.values()
 	v.Set("by", by)
-	var out ConnectionCounts
-	err := c.get(ctx, "/v1/connections:count", nil, v, &out)
-	return out, err
+	return get[ConnectionCounts](ctx, c, "/v1/connections:count", nil, v)
 }

@@ -26,26 +26,16 @@ type DeviceQuery struct {
 }
 
 func (q DeviceQuery) values() url.Values {
-	v := url.Values{}
-	for name, s := range map[string]string{"prefix": q.Prefix, "contains": q.Contains, "cluster": q.Cluster, "node": q.Node, "cursor": q.Cursor} {
-		if s != "" {
-			v.Set(name, s)
-		}
-	}
+	v := filters(map[string]string{"prefix": q.Prefix, "contains": q.Contains, "cluster": q.Cluster, "node": q.Node, "cursor": q.Cursor}, 0, q.Limit)
 	if q.Blocked != nil {
 		v.Set("blocked", strconv.FormatBool(*q.Blocked))
-	}
-	if q.Limit > 0 {
-		v.Set("limit", strconv.Itoa(q.Limit))
 	}
 	return v
 }
 
 // DevicePage returns one page of devices.
 func (c *Client) DevicePage(ctx context.Context, q DeviceQuery) (DevicePage, error) {
-	var out DevicePage
-	err := c.read(ctx, "/v1/devices", nil, q.values(), &out)
-	return out, err
+	return read[DevicePage](ctx, c, "/v1/devices", nil, q.values())
 }
 
 // Devices iterates over all devices that match, page by page. It ends after the first error.
@@ -76,9 +66,7 @@ func (c *Client) Devices(ctx context.Context, q DeviceQuery) iter.Seq2[Device, e
 
 // Device returns the record of one device.
 func (c *Client) Device(ctx context.Context, key string) (Device, error) {
-	var out Device
-	err := c.read(ctx, "/v1/devices", []string{key}, nil, &out)
-	return out, err
+	return read[Device](ctx, c, "/v1/devices", []string{key}, nil)
 }
 
 // PutDevice replaces the operator's whole word on a device.
@@ -98,10 +86,8 @@ func (c *Client) DeleteDevice(ctx context.Context, key string, w WriteOptions) (
 
 // SendCommand sends a command to a device and returns what is known to have happened to it.
 func (c *Client) SendCommand(ctx context.Context, key string, cmd Command) (CommandResult, error) {
-	var out CommandResult
 	wait, _ := time.ParseDuration(cmd.WaitReply) // the gateway refuses a wrong one
-	err := c.do(ctx, request{method: http.MethodPost, path: "/v1/devices", segments: []string{key, "commands"}, body: cmd}, max(wait, 0), &out)
-	return out, err
+	return call[CommandResult](ctx, c, request{method: http.MethodPost, path: "/v1/devices", segments: []string{key, "commands"}, body: cmd}, max(wait, 0))
 }
 
 // ImportDevices writes NDJSON lines (DeviceLine) into the tables, and none of them if one is wrong.
@@ -121,13 +107,7 @@ type ImportOptions struct {
 func (c *Client) ImportDevicesWith(
 	ctx context.Context, lines io.Reader, o ImportOptions, w WriteOptions,
 ) (ImportResult, error) {
-	query := w.query()
-	if o.SkipRejected {
-		query.Set("skip_rejected", "true")
-	}
-	if o.Stream {
-		query.Set("stream", "true")
-	}
+	query := addFlags(w.query(), map[string]bool{"skip_rejected": o.SkipRejected, "stream": o.Stream})
 	return c.bulk(ctx, "/v1/devices:import", lines, query)
 }
 
@@ -148,17 +128,11 @@ func (c *Client) PreviewRemove(ctx context.Context, lines io.Reader) (ImportResu
 }
 
 func (c *Client) bulk(ctx context.Context, path string, lines io.Reader, query url.Values) (ImportResult, error) {
-	resp, err := c.send(ctx, request{method: http.MethodPost, path: path, query: query, stream: lines, media: mediaLines})
-	var p *Problem
-	if errors.As(err, &p) && p.Import != nil {
+	out, err := callUnbounded[ImportResult](ctx, c, request{method: http.MethodPost, path: path, query: query, stream: lines, media: mediaLines})
+	if p, ok := errors.AsType[*Problem](err); ok && p.Import != nil {
 		return *p.Import, err
 	}
-	if err != nil {
-		return ImportResult{}, err
-	}
-	defer resp.Body.Close()
-	var out ImportResult
-	return out, decodeAnswer(resp, &out)
+	return out, err
 }
 
 // maxLineBytes bounds one line of an export; a device line is under 2 KiB.

@@ -62,7 +62,5 @@ func (c *Client) Explain(ctx context.Context, key string, q ExplainQuery) (Expla
 			v.Set(name, *value)
 		}
 	}
-	var out Explanation
-	err := c.read(ctx, "/v1/devices", []string{key, "route"}, v, &out)
-	return out, err
+	return read[Explanation](ctx, c, "/v1/devices", []string{key, "route"}, v)
 }

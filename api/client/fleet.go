@@ -64,21 +64,14 @@ const (
 )
 
 // ExportFleet returns the configuration. Applying it changes nothing.
-func (c *Client) ExportFleet(ctx context.Context) (out Fleet, err error) {
-	err = c.read(ctx, "/v1/fleet:export", nil, nil, &out)
-	return out, err
+func (c *Client) ExportFleet(ctx context.Context) (Fleet, error) {
+	return read[Fleet](ctx, c, "/v1/fleet:export", nil, nil)
 }
 
 // ApplyFleet writes what differs from f. If any part of f is invalid, it writes nothing.
-func (c *Client) ApplyFleet(ctx context.Context, f Fleet, o ApplyOptions, w WriteOptions) (out FleetResult, err error) {
-	query := w.query()
+func (c *Client) ApplyFleet(ctx context.Context, f Fleet, o ApplyOptions, w WriteOptions) (FleetResult, error) {
 	flags := map[string]bool{"dry_run": o.DryRun, "prune": o.Prune, "force": o.Force, "change_ring": o.ChangeRing}
-	for name, set := range flags {
-		if set {
-			query.Set(name, "true")
-		}
-	}
+	query := addFlags(w.query(), flags)
 	r := request{method: http.MethodPost, path: "/v1/fleet:apply", query: query, header: w.header(), body: f}
-	err = c.do(ctx, r, previewWait+time.Duration(len(f.Clusters))*clusterWait+w.wait(), &out)
-	return out, err
+	return call[FleetResult](ctx, c, r, previewWait+time.Duration(len(f.Clusters))*clusterWait+w.wait())
 }

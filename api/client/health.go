@@ -29,7 +29,5 @@ type HealthProblem struct {
 
 // FleetHealth asks all gateways what needs attention.
 func (c *Client) FleetHealth(ctx context.Context) (FleetHealth, error) {
-	var out FleetHealth
-	err := c.get(ctx, "/v1/health", nil, nil, &out)
-	return out, err
+	return get[FleetHealth](ctx, c, "/v1/health", nil, nil)
 }

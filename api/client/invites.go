@@ -25,9 +25,7 @@ type Invite struct {
 
 // CreateInvite creates a single-use invite for a new gateway.
 func (c *Client) CreateInvite(ctx context.Context, in InviteRequest) (Invite, error) {
-	var out Invite
-	err := c.do(ctx, request{method: http.MethodPost, path: "/v1/gateways:invite", body: in}, 0, &out)
-	return out, err
+	return call[Invite](ctx, c, request{method: http.MethodPost, path: "/v1/gateways:invite", body: in}, 0)
 }
 
 // InviteStatus describes an invite without its secret.
@@ -47,14 +45,11 @@ type InviteList struct {
 
 // Invites lists the invites, the newest first.
 func (c *Client) Invites(ctx context.Context) ([]InviteStatus, error) {
-	var out InviteList
-	err := c.do(ctx, request{method: http.MethodGet, path: "/v1/invites"}, 0, &out)
+	out, err := call[InviteList](ctx, c, request{method: http.MethodGet, path: "/v1/invites"}, 0)
 	return out.Items, err
 }
 
 // RevokeInvite cancels an invite that no gateway has used.
 func (c *Client) RevokeInvite(ctx context.Context, id string) (InviteStatus, error) {
-	var out InviteStatus
-	err := c.do(ctx, request{method: http.MethodDelete, path: "/v1/invites", segments: []string{id}}, 0, &out)
-	return out, err
+	return call[InviteStatus](ctx, c, request{method: http.MethodDelete, path: "/v1/invites", segments: []string{id}}, 0)
 }

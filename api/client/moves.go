@@ -118,27 +118,18 @@ type MissingDevices struct {
 
 // Moves lists the moves, the newest first.
 func (c *Client) Moves(ctx context.Context) (MoveList, error) {
-	var out MoveList
-	err := c.read(ctx, "/v1/moves", nil, nil, &out)
-	return out, err
+	return read[MoveList](ctx, c, "/v1/moves", nil, nil)
 }
 
 // Move returns one move.
 func (c *Client) Move(ctx context.Context, id uint64) (Move, error) {
-	var out Move
-	err := c.read(ctx, "/v1/moves", []string{strconv.FormatUint(id, 10)}, nil, &out)
-	return out, err
+	return read[Move](ctx, c, "/v1/moves", []string{strconv.FormatUint(id, 10)}, nil)
 }
 
 // MissingDevices lists devices that were connected when a move changed them, and have not arrived. limit 0 is the gateway's default.
 func (c *Client) MissingDevices(ctx context.Context, id uint64, limit int) (MissingDevices, error) {
-	v := url.Values{}
-	if limit > 0 {
-		v.Set("limit", strconv.Itoa(limit))
-	}
-	var out MissingDevices
-	err := c.read(ctx, "/v1/moves", []string{strconv.FormatUint(id, 10), "missing"}, v, &out)
-	return out, err
+	v := filters(nil, 0, limit)
+	return read[MissingDevices](ctx, c, "/v1/moves", []string{strconv.FormatUint(id, 10), "missing"}, v)
 }
 
 // StartMove starts a move. The gateway looks at every device record before, which takes about a second for each million.
@@ -168,33 +159,26 @@ func plan(res MoveResult, err error) (MovePlan, error) {
 	return *res.Plan, nil
 }
 
-func (c *Client) startMove(ctx context.Context, spec MoveSpec, lines io.Reader, query url.Values) (out MoveResult, err error) {
+func (c *Client) startMove(ctx context.Context, spec MoveSpec, lines io.Reader, query url.Values) (MoveResult, error) {
 	r := request{method: http.MethodPost, path: "/v1/moves", query: query, body: spec}
 	if lines != nil {
 		first, err := json.Marshal(spec)
 		if err != nil {
-			return out, fmt.Errorf("encode request: %w", err)
+			return MoveResult{}, fmt.Errorf("encode request: %w", err)
 		}
 		r.path, r.body, r.media = "/v1/moves:listed", nil, mediaLines
 		r.stream = io.MultiReader(bytes.NewReader(append(first, '\n')), lines)
-		resp, err := c.send(ctx, r)
-		if err != nil {
-			return out, err
-		}
-		defer resp.Body.Close()
-		return out, decodeAnswer(resp, &out)
+		return callUnbounded[MoveResult](ctx, c, r)
 	}
-	err = c.do(ctx, r, previewWait, &out)
-	return out, err
+	return call[MoveResult](ctx, c, r, previewWait)
 }
 
 // ForceMove is ChangeMove for resume and revert. The move no longer waits for persistent applications.
-func (c *Client) ForceMove(ctx context.Context, id uint64, action string, w WriteOptions) (res WriteResult, err error) {
+func (c *Client) ForceMove(ctx context.Context, id uint64, action string, w WriteOptions) (WriteResult, error) {
 	r := request{method: http.MethodPost, path: "/v1/moves", query: w.query(), header: w.header()}
 	r.segments = []string{strconv.FormatUint(id, 10), action}
 	r.query.Set("force", "true")
-	err = c.do(ctx, r, w.wait(), &res)
-	return res, err
+	return call[WriteResult](ctx, c, r, w.wait())
 }
 
 // ChangeMove does to a move what action says: pause, resume, cancel or revert.

@@ -15,7 +15,6 @@ type ClusterNode struct {
 
 // AllNodes returns the members of all clusters.
 func (c *Client) AllNodes(ctx context.Context) ([]ClusterNode, error) {
-	var out ClusterNodeList
-	err := c.read(ctx, "/v1/nodes", nil, nil, &out)
+	out, err := read[ClusterNodeList](ctx, c, "/v1/nodes", nil, nil)
 	return out.Items, err
 }

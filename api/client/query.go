@@ -22,3 +22,13 @@ func filters(texts map[string]string, since time.Duration, limit int) url.Values
 	}
 	return v
 }
+
+// addFlags adds the parameters that are true to a query, and returns it.
+func addFlags(query url.Values, flags map[string]bool) url.Values {
+	for name, on := range flags {
+		if on {
+			query.Set(name, "true")
+		}
+	}
+	return query
+}

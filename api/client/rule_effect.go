@@ -18,11 +18,9 @@ type RuleEffect struct {
 // RuleEffect looks at every device record, which takes about a second for each million. The read is strong, so it
 // finds a rule that was just added through another gateway.
 func (c *Client) RuleEffect(ctx context.Context, name string) (RuleEffect, error) {
-	var out RuleEffect
 	r := request{
 		method: http.MethodGet, path: "/v1/rules", segments: []string{name, "effect"},
 		query: url.Values{"consistency": {"strong"}},
 	}
-	err := c.do(ctx, r, previewWait, &out)
-	return out, err
+	return call[RuleEffect](ctx, c, r, previewWait)
 }

@@ -82,21 +82,17 @@ const previewWait = 100 * time.Second
 
 // Rules lists the routing rules.
 func (c *Client) Rules(ctx context.Context) (RuleList, error) {
-	var out RuleList
-	err := c.read(ctx, "/v1/rules", nil, nil, &out)
-	return out, err
+	return read[RuleList](ctx, c, "/v1/rules", nil, nil)
 }
 
 // Rule returns one routing rule.
 func (c *Client) Rule(ctx context.Context, name string) (Rule, error) {
-	var out Rule
-	err := c.read(ctx, "/v1/rules", []string{name}, nil, &out)
-	return out, err
+	return read[Rule](ctx, c, "/v1/rules", []string{name}, nil)
 }
 
 // PutRule adds a routing rule, or replaces or moves the one of this name.
 func (c *Client) PutRule(ctx context.Context, name string, r Rule, w RuleWrite) (WriteResult, error) {
-	query := w.query()
+	query := addFlags(w.query(), map[string]bool{"force": w.Force})
 	for key, value := range map[string]string{"before": w.Before, "after": w.After} {
 		if value != "" {
 			query.Set(key, value)
@@ -105,12 +101,7 @@ func (c *Client) PutRule(ctx context.Context, name string, r Rule, w RuleWrite) 
 	if w.Position > 0 {
 		query.Set("position", strconv.Itoa(w.Position))
 	}
-	if w.Force {
-		query.Set("force", "true")
-	}
-	var res WriteResult
-	err := c.do(ctx, request{method: http.MethodPut, path: "/v1/rules", segments: []string{name}, query: query, header: w.header(), body: r}, w.wait(), &res)
-	return res, err
+	return call[WriteResult](ctx, c, request{method: http.MethodPut, path: "/v1/rules", segments: []string{name}, query: query, header: w.header(), body: r}, w.wait())
 }
 
 // DeleteRule removes a routing rule.
@@ -120,10 +111,7 @@ func (c *Client) DeleteRule(ctx context.Context, name string, w WriteOptions) (W
 
 // ReplaceRules replaces all routing rules.
 func (c *Client) ReplaceRules(ctx context.Context, rules []Rule, force bool, w WriteOptions) (RulesResult, error) {
-	query := w.query()
-	if force {
-		query.Set("force", "true")
-	}
+	query := addFlags(w.query(), map[string]bool{"force": force})
 	return c.replaceRules(ctx, rules, query, w)
 }
 
@@ -135,10 +123,7 @@ func (c *Client) PreviewRules(ctx context.Context, rules []Rule) (RuleChanges, e
 
 // CheckRules is like PreviewRules, and fails where ReplaceRules with the same arguments would.
 func (c *Client) CheckRules(ctx context.Context, rules []Rule, force bool, w WriteOptions) (RuleChanges, error) {
-	query := url.Values{"dry_run": {"true"}}
-	if force {
-		query.Set("force", "true")
-	}
+	query := addFlags(url.Values{"dry_run": {"true"}}, map[string]bool{"force": force})
 	res, err := c.replaceRules(ctx, rules, query, w)
 	if err != nil || res.Changes == nil {
 		return RuleChanges{}, err
@@ -154,7 +139,5 @@ func (c *Client) replaceRules(ctx context.Context, rules []Rule, query url.Value
 	if query.Has("dry_run") {
 		extra = previewWait
 	}
-	var res RulesResult
-	err := c.do(ctx, request{method: http.MethodPut, path: "/v1/rules", query: query, header: w.header(), body: RuleList{Items: rules}}, extra, &res)
-	return res, err
+	return call[RulesResult](ctx, c, request{method: http.MethodPut, path: "/v1/rules", query: query, header: w.header(), body: RuleList{Items: rules}}, extra)
 }

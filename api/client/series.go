@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -38,15 +37,9 @@ type SeriesQuery struct {
 
 // Series returns the recent history of key figures of all gateways.
 func (c *Client) Series(ctx context.Context, q SeriesQuery) (SeriesList, error) {
-	v := url.Values{}
-	if q.Since > 0 {
-		v.Set("since", q.Since.String())
-	}
+	v := filters(map[string]string{"series": strings.Join(q.Names, ",")}, q.Since, 0)
 	if q.Step > 0 {
 		v.Set("step", q.Step.String())
-	}
-	if len(q.Names) > 0 {
-		v.Set("series", strings.Join(q.Names, ","))
 	}
 	if q.Clusters > 0 {
 		v.Set("clusters", strconv.Itoa(q.Clusters))
@@ -54,7 +47,5 @@ func (c *Client) Series(ctx context.Context, q SeriesQuery) (SeriesList, error) 
 	if q.ByGateway {
 		v.Set("by", "gateway")
 	}
-	var out SeriesList
-	err := c.get(ctx, "/v1/series", nil, v, &out)
-	return out, err
+	return get[SeriesList](ctx, c, "/v1/series", nil, v)
 }

@@ -3,8 +3,6 @@ package client
 import (
 	"context"
 	"net/http"
-	"net/url"
-	"strconv"
 	"time"
 )
 
@@ -110,32 +108,18 @@ type DrainResult struct {
 
 // SessionCounts counts the sessions of all gateways. It takes about a second if a gateway does not answer.
 func (c *Client) SessionCounts(ctx context.Context) (SessionCounts, error) {
-	var out SessionCounts
-	err := c.get(ctx, "/v1/sessions:count", nil, nil, &out)
-	return out, err
+	return get[SessionCounts](ctx, c, "/v1/sessions:count", nil, nil)
 }
 
 // SessionPage returns one page of the sessions of all gateways.
 func (c *Client) SessionPage(ctx context.Context, q SessionQuery) (SessionPage, error) {
-	v := url.Values{}
-	for name, s := range map[string]string{"cluster": q.Cluster, "node": q.Node, "gateway": q.Gateway, "device": q.Device, "cursor": q.Cursor} {
-		if s != "" {
-			v.Set(name, s)
-		}
-	}
-	if q.Limit > 0 {
-		v.Set("limit", strconv.Itoa(q.Limit))
-	}
-	var out SessionPage
-	err := c.get(ctx, "/v1/sessions", nil, v, &out)
-	return out, err
+	v := filters(map[string]string{"cluster": q.Cluster, "node": q.Node, "gateway": q.Gateway, "device": q.Device, "cursor": q.Cursor}, 0, q.Limit)
+	return get[SessionPage](ctx, c, "/v1/sessions", nil, v)
 }
 
 // DeviceSessions finds the live sessions of a device. There may be none, and several where devices share a key.
 func (c *Client) DeviceSessions(ctx context.Context, key string) (SessionPage, error) {
-	var out SessionPage
-	err := c.get(ctx, "/v1/devices", []string{key, "session"}, nil, &out)
-	return out, err
+	return get[SessionPage](ctx, c, "/v1/devices", []string{key, "session"}, nil)
 }
 
 // CloseDeviceSessions ends all sessions of a device; mode is close, disconnect, or empty for close.
@@ -145,9 +129,7 @@ func (c *Client) CloseDeviceSessions(ctx context.Context, key, mode string) (Clo
 
 // DeleteStoredSession deletes the session that an EMQX cluster keeps for a device which has moved to another cluster.
 func (c *Client) DeleteStoredSession(ctx context.Context, key, cluster string) (StoredSession, error) {
-	var out StoredSession
-	err := c.do(ctx, request{method: http.MethodDelete, path: "/v1/devices", segments: []string{key, "stored-sessions", cluster}}, 0, &out)
-	return out, err
+	return call[StoredSession](ctx, c, request{method: http.MethodDelete, path: "/v1/devices", segments: []string{key, "stored-sessions", cluster}}, 0)
 }
 
 // CloseSession ends one session; mode as for CloseDeviceSessions.
@@ -156,13 +138,8 @@ func (c *Client) CloseSession(ctx context.Context, id, mode string) (ClosedSessi
 }
 
 func (c *Client) closeSessions(ctx context.Context, path string, segments []string, mode string) (ClosedSessions, error) {
-	v := url.Values{}
-	if mode != "" {
-		v.Set("mode", mode)
-	}
-	var out ClosedSessions
-	err := c.do(ctx, request{method: http.MethodDelete, path: path, segments: segments, query: v}, 0, &out)
-	return out, err
+	v := filters(map[string]string{"mode": mode}, 0, 0)
+	return call[ClosedSessions](ctx, c, request{method: http.MethodDelete, path: path, segments: segments, query: v}, 0)
 }
 
 // duplicatesWait is added to the client's timeout: the gateway looks at every session of the fleet.
@@ -170,14 +147,10 @@ const duplicatesWait = 30 * time.Second
 
 // Duplicates finds devices that are connected to two broker nodes, and ends the older sessions when asked to.
 func (c *Client) Duplicates(ctx context.Context, d DuplicatesRequest) (Duplicates, error) {
-	var out Duplicates
-	err := c.do(ctx, request{method: http.MethodPost, path: "/v1/sessions:close-duplicates", body: d}, duplicatesWait, &out)
-	return out, err
+	return call[Duplicates](ctx, c, request{method: http.MethodPost, path: "/v1/sessions:close-duplicates", body: d}, duplicatesWait)
 }
 
 // DrainGateway has a gateway close its sessions at its pace and end its process. It returns when that has begun.
 func (c *Client) DrainGateway(ctx context.Context, id string) (DrainResult, error) {
-	var out DrainResult
-	err := c.do(ctx, request{method: http.MethodPost, path: "/v1/gateways", segments: []string{id, "drain"}}, 0, &out)
-	return out, err
+	return call[DrainResult](ctx, c, request{method: http.MethodPost, path: "/v1/gateways", segments: []string{id, "drain"}}, 0)
 }

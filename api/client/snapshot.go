@@ -59,18 +59,6 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
 // RestoreSnapshot replaces the tables of all gateways by a backup. It has no timeout but ctx. Only the leader does; another gateway refuses with
 // CodeNotLeader.
 func (c *Client) RestoreSnapshot(ctx context.Context, backup io.Reader, o RestoreOptions) (RestoreResult, error) {
-	q := url.Values{}
-	if o.DryRun {
-		q.Set("dry_run", "true")
-	}
-	if o.OtherCluster {
-		q.Set("force_other_cluster", "true")
-	}
-	var out RestoreResult
-	resp, err := c.send(ctx, request{method: http.MethodPut, path: "/v1/snapshot", query: q, stream: backup, media: mediaOctets})
-	if err != nil {
-		return out, err
-	}
-	defer resp.Body.Close()
-	return out, decodeAnswer(resp, &out)
+	q := addFlags(url.Values{}, map[string]bool{"dry_run": o.DryRun, "force_other_cluster": o.OtherCluster})
+	return callUnbounded[RestoreResult](ctx, c, request{method: http.MethodPut, path: "/v1/snapshot", query: q, stream: backup, media: mediaOctets})
 }

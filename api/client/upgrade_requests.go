@@ -31,10 +31,8 @@ func (c *Client) PlanUpgrade(ctx context.Context, gateway string) (UpgradeResult
 }
 
 func (c *Client) postUpgrade(ctx context.Context, gateway string, query url.Values) (UpgradeResult, error) {
-	var res UpgradeResult
 	r := request{method: http.MethodPost, path: "/v1/gateways", segments: []string{gateway, "upgrade"}, query: query}
-	err := c.do(ctx, r, 0, &res)
-	return res, err
+	return call[UpgradeResult](ctx, c, r, 0)
 }
 
 // UpgradeStatus is what a gateway remembers of upgrades.
@@ -45,8 +43,7 @@ type UpgradeStatus struct {
 
 // LastUpgrade returns a gateway's latest attempt. Its ID is empty if there was none since the last restart.
 func (c *Client) LastUpgrade(ctx context.Context, gateway string) (Upgrade, error) {
-	var res UpgradeStatus
-	err := c.get(ctx, "/v1/gateways", []string{gateway, "upgrade"}, nil, &res)
+	res, err := get[UpgradeStatus](ctx, c, "/v1/gateways", []string{gateway, "upgrade"}, nil)
 	return res.Upgrade, err
 }
 
