@@ -33,8 +33,8 @@ func (ca *issuer) Sign(subject pkix.Name, names []string, key crypto.PublicKey, 
 	if end.After(ca.cert.NotAfter) {
 		end = ca.cert.NotAfter
 	}
-	template := &x509.Certificate{
-		SerialNumber: serialNumber(), Subject: subject, DNSNames: names,
+	template := &x509.Certificate{ // CreateCertificate chooses a random serial number
+		Subject: subject, DNSNames: names,
 		NotBefore: now.Add(-backdated), NotAfter: end,
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},

@@ -1,6 +1,7 @@
 package credentials
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -12,7 +13,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math/big"
 	"net"
 	"os"
 	"path/filepath"
@@ -69,9 +69,7 @@ func Init(o InitOptions) (InitResult, error) {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	if o.Days == 0 {
-		o.Days = DefaultDays
-	}
+	o.Days = cmp.Or(o.Days, DefaultDays)
 	labels, err := o.check()
 	if err != nil {
 		return InitResult{}, err
@@ -178,7 +176,7 @@ func makeAuthority(certFile, keyFile string, now time.Time) (*issuer, error) {
 		return nil, fmt.Errorf("make key: %w", err)
 	}
 	template := &x509.Certificate{
-		SerialNumber: serialNumber(), Subject: pkix.Name{CommonName: "turnout peers"},
+		Subject:   pkix.Name{CommonName: "turnout peers"},
 		NotBefore: now.Add(-backdated), NotAfter: now.AddDate(0, 0, authorityDays),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
 		PermittedDNSDomainsCritical: true, PermittedDNSDomains: []string{RoleName}, PermittedEmailAddresses: []string{RoleName}, PermittedURIDomains: []string{RoleName},
@@ -290,14 +288,6 @@ func writeNew(path string, data []byte) error {
 		return errors.Join(fmt.Errorf("write file: %w", err), os.Remove(path))
 	}
 	return durable.SyncDir(filepath.Dir(path))
-}
-
-// serialNumber returns 127 random bits (RFC 5280 section 4.1.2.2).
-func serialNumber() *big.Int {
-	var b [16]byte
-	rand.Read(b[:])
-	b[0] &= 0x7f
-	return new(big.Int).SetBytes(b[:])
 }
 
 func encodeCertificate(der []byte) []byte {

@@ -97,18 +97,16 @@ func (t *RaftTransport) AppendEntries(id raft.ServerID, address raft.ServerAddre
 // InstallSnapshot implements raft.Transport.
 func (t *RaftTransport) InstallSnapshot(id raft.ServerID, address raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	for waiting := true; waiting; {
-		timer := time.NewTimer(wantedPoll)
 		select {
 		case t.snapshots <- struct{}{}:
 			waiting = false
-		case <-timer.C:
+		case <-time.After(wantedPoll):
 			if !t.wanted(id, args.Term) {
 				return errUnwanted
 			}
 		case <-t.ctx.Done():
 			return errUnwanted
 		}
-		timer.Stop()
 	}
 	defer func() { <-t.snapshots }()
 	return t.snapshot(id, address, args, resp, data)
@@ -155,13 +153,11 @@ func (t *RaftTransport) await(id raft.ServerID, term uint64) {
 		}
 		back := r.back
 		t.mu.Unlock()
-		timer := time.NewTimer(wantedPoll)
 		select {
 		case <-back:
-		case <-timer.C:
+		case <-time.After(wantedPoll):
 		case <-t.ctx.Done():
 		}
-		timer.Stop()
 		if t.ctx.Err() != nil || !t.wanted(id, term) {
 			return
 		}

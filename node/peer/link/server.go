@@ -1,6 +1,7 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -114,9 +115,7 @@ func Handle[T, Reply any](l *Link, r Route, f Handler[T, Reply]) {
 }
 
 func serve[T, Reply any](s *server, route Route, f Handler[T, Reply]) http.HandlerFunc {
-	if route.MaxBody == 0 {
-		route.MaxBody = DefaultMaxBody
-	}
+	route.MaxBody = cmp.Or(route.MaxBody, DefaultMaxBody)
 	return func(w http.ResponseWriter, r *http.Request) {
 		conn, ok := r.Context().Value(connKey{}).(*peerConn)
 		if !ok || conn.distrusted.Load() {

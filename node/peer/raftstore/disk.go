@@ -163,10 +163,8 @@ func (m *monitor) snapshotEnded(err error) {
 
 // pause waits until the next try is due. It returns false if stop is closed first.
 func (m *monitor) pause(stop <-chan struct{}) bool {
-	t := time.NewTimer(m.options.RetryInterval)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(m.options.RetryInterval):
 		return true
 	case <-stop:
 		return false

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -29,14 +30,9 @@ type Options struct {
 }
 
 func (o Options) withDefaults() Options {
-	for _, f := range []struct {
-		field    *time.Duration
-		standard time.Duration
-	}{{&o.SlowAfter, 5 * time.Second}, {&o.HungAfter, 20 * time.Second}, {&o.RetryInterval, time.Second}} {
-		if *f.field == 0 {
-			*f.field = f.standard
-		}
-	}
+	o.SlowAfter = cmp.Or(o.SlowAfter, 5*time.Second)
+	o.HungAfter = cmp.Or(o.HungAfter, 20*time.Second)
+	o.RetryInterval = cmp.Or(o.RetryInterval, time.Second)
 	if o.Logger == nil {
 		o.Logger = hclog.NewNullLogger()
 	}
