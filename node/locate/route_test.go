@@ -216,3 +216,16 @@ func TestStrayIsKnownBeforeTheNextPoll(t *testing.T) {
 		})
 	}
 }
+
+// The topic can also be read as one of the device "b/cmd", which the policy would accept.
+func TestShortestKeyDecidesAmongUnrecordedDevices(t *testing.T) {
+	play(t, func(w *world) {
+		w.writeAll(func(g *gateway) {
+			g.Write(&fsm.PutSettings{Unknown: &fsm.Policy{Kind: fsm.PolicyCluster, Cluster: "west"}})
+			g.EditSpec(func(s *fsm.ClusterSpec) { s.NotSticky = true })
+			g.ChangeDevice(fsm.DeviceChange{Key: "b", Blocked: new(true)})
+		})
+		w.expect("devices/c/cmd/open", "west")
+		w.expect("devices/b/cmd/open", fsm.ErrUnknownDevice)
+	})
+}
