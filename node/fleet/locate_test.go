@@ -18,7 +18,7 @@ func TestLocate(t *testing.T) {
 		w.halls["a"].add("meter", "meter", 1, 5)
 		w.halls["b"].add("meter", "meter", 2, 9)
 		w.halls["b"].add("other", "other", 1, 9)
-		want := []Location{{2, 20, "meter"}, {1, 10, "meter"}}
+		want := []Location{{Cluster: 2, Node: 20, ClientID: "meter"}, {Cluster: 1, Node: 10, ClientID: "meter"}}
 		if at, complete := w.of("c").Locate(t.Context(), "meter"); !slices.Equal(at, want) || !complete {
 			t.Errorf("%v, complete: %v", at, complete)
 		}

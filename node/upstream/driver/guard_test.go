@@ -129,7 +129,7 @@ func TestGuardDial(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			conn, err := tt.guard.DialContext(t.Context(), tt.network, tt.address)
+			conn, err := confine(t, tt.guard).DialContext(t.Context(), tt.network, tt.address)
 			if conn != nil {
 				conn.Close()
 			}
@@ -141,9 +141,27 @@ func TestGuardDial(t *testing.T) {
 			}
 		})
 	}
-	if _, err := open.DialContext(context.Background(), "udp", "10.0.0.1:53"); !errors.Is(err, errRefused) {
+	if _, err := confine(t, open).DialContext(context.Background(), "udp", "10.0.0.1:53"); !errors.Is(err, errRefused) {
 		t.Errorf("udp: got %v", err)
 	}
+}
+
+// confine keeps a guard on this machine, even if it is broken. It fails the test instead of dialling another host.
+func confine(t *testing.T, g *Guard) *Guard {
+	g.lookup = func(ctx context.Context, network, host string) ([]netip.Addr, error) {
+		if strings.HasSuffix(host, ".invalid") {
+			return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
+		}
+		return net.DefaultResolver.LookupNetIP(ctx, network, host)
+	}
+	g.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+		if !netip.MustParseAddrPort(address).Addr().IsLoopback() {
+			t.Errorf("the guard lets %s pass", address)
+			return nil, errors.ErrUnsupported
+		}
+		return new(net.Dialer).DialContext(ctx, network, address)
+	}
+	return g
 }
 
 // loopback returns a guard that lets tests reach their own servers.
