@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 )
 
 // loss is what one partition knows about the end of a holder.
@@ -82,7 +83,7 @@ type lossReporter struct {
 
 func (l *lossReporter) run(ctx context.Context, started time.Time) {
 	ownCrash := l.crashed
-	for pause(ctx, tickPause) {
+	for sleep.For(ctx, tickPause) {
 		v, epochs := l.partition.readSettled()
 		if v == nil {
 			continue

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/proxy/session"
 )
 
@@ -105,7 +106,7 @@ func (p *publisher) run(ctx context.Context) {
 		case <-p.inbox.wake:
 			p.handleInputs(false)
 			p.streams.flushUrgent()
-			pause(ctx, batchPause)
+			sleep.For(ctx, batchPause)
 		case <-tick.C:
 			p.handleInputs(false)
 			p.followMembers(ctx, &running)
@@ -272,15 +273,5 @@ func (p *publisher) applyNotice(from fsm.GatewayID, m *message) {
 		if !p.handOver.link.Split() { // otherwise the query is repeated
 			p.presence.applyVerdict(from, m)
 		}
-	}
-}
-
-// pause waits, and reports whether ctx is still alive.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
 	}
 }

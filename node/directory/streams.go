@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 )
 
 // streams are the connections from this gateway to all owners. Only the publisher's goroutine uses them.
@@ -124,7 +125,7 @@ func (p *publisher) keepStream(ctx context.Context, id fsm.GatewayID, s *stream)
 	for {
 		err := p.runStream(ctx, id, s)
 		p.Logger.Debug("directory stream ended", "gateway", id, "error", err)
-		if !pause(ctx, tickPause) {
+		if !sleep.For(ctx, tickPause) {
 			return
 		}
 	}

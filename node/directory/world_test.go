@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/transit"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
 	"github.com/turnout-mqtt/turnout/proxy/session"
@@ -295,7 +296,7 @@ func (h *host) reach(ctx context.Context, other *host) (d *Directory, err error)
 			return nil, errors.New("connection refused")
 		case joined:
 			return d, nil
-		case !pause(ctx, 300*time.Millisecond):
+		case !sleep.For(ctx, 300*time.Millisecond):
 			return nil, ctx.Err()
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/retained"
 )
 
@@ -120,7 +121,7 @@ func (c *copier) runJob(job *copyJob) {
 	defer c.removeJob(job)
 	var report retained.Report
 	for attempt, limit := 0, copyAttempts; attempt < limit; attempt++ {
-		if attempt > 0 && (!pause(job.ctx, copyPause+rand.N(copyPause)) || !c.isAtTarget(job)) {
+		if attempt > 0 && (!sleep.For(job.ctx, copyPause+rand.N(copyPause)) || !c.isAtTarget(job)) {
 			break
 		}
 		var proven bool

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/transit"
 )
 
@@ -79,7 +80,7 @@ func (l *Ledger) PullNotes() {
 	link := l.writer.readLink()
 	l.writer.pullNotes(link)
 	l.tasks.start(func(ctx context.Context) {
-		for pause(ctx, pullPause) && l.writer.readLink() == link {
+		for sleep.For(ctx, pullPause) && l.writer.readLink() == link {
 			l.writer.pullNotes(link)
 		}
 	})
@@ -161,7 +162,7 @@ func (w *writer) fetchPlaces(ctx context.Context, l *transit.Link, owners ...fsm
 }
 
 func (w *writer) followPlaces(ctx context.Context, l *transit.Link) {
-	for pause(ctx, retryPause) && l.Context().Err() == nil {
+	for sleep.For(ctx, retryPause) && l.Context().Err() == nil {
 		w.mu.Lock()
 		owners := slices.Collect(maps.Keys(w.staging.places))
 		w.mu.Unlock()

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/retained"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
@@ -111,7 +112,7 @@ func (w *world) Exchange(ctx context.Context, at fsm.Place, r retained.Request) 
 	}
 	delay := w.delay[at]
 	w.mu.Unlock()
-	pause(ctx, delay)
+	sleep.For(ctx, delay)
 	return l, ctx.Err()
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 )
 
 const (
@@ -162,7 +163,7 @@ func (w *writer) takeQueue(notes []*note) []*note {
 func (w *writer) writeQueue(ctx context.Context) {
 	var notes, batch []*note
 	for wait := batchPause; ; {
-		pause(ctx, wait)
+		sleep.For(ctx, wait)
 		if notes = w.takeQueue(notes); len(notes) == 0 {
 			return
 		}
@@ -254,14 +255,4 @@ func mergeNotes(batch []*note) (changes []fsm.SessionChange) {
 		last[n.Owner.Key], changes = len(changes), append(changes, n.SessionChange)
 	}
 	return changes
-}
-
-// pause returns false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 )
 
 const (
@@ -74,7 +75,7 @@ func (r *Router) startFollower(id fsm.GatewayID) *follower {
 
 // followGateway polls until the router is closed or idle, or the gateway has left the roster. It alone writes to f.
 func (r *Router) followGateway(id fsm.GatewayID, f *follower) {
-	for wait := time.Duration(0); pause(r.life, wait); {
+	for wait := time.Duration(0); sleep.For(r.life, wait); {
 		sent := time.Now()
 		ctx, cancel := context.WithTimeout(r.life, pollTimeout)
 		answer, err := r.Network.Ask(ctx, id, CallName, encodeHead(f.filter.generation, uint64(len(f.filter.buckets))))

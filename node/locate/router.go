@@ -10,6 +10,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/internal/locator"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/ledger"
 	"github.com/turnout-mqtt/turnout/proxy/route"
 )
@@ -81,7 +82,7 @@ func (r *Router) Route(
 		if done != nil {
 			done()
 		}
-		if !errors.Is(err, fsm.ErrPlaceUncertain) || !pause(ctx, retryPause) {
+		if !errors.Is(err, fsm.ErrPlaceUncertain) || !sleep.For(ctx, retryPause) {
 			return legs, nil, err
 		}
 	}

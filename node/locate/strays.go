@@ -10,6 +10,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/internal/locator"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/proxy/session"
 )
 
@@ -140,7 +141,7 @@ func (s *Strays) Run(ctx context.Context, sessions *session.Table) {
 			s.mu.Unlock()
 		}
 		if s.active.Load() {
-			pause(ctx, max(scanPause, scanRest*time.Since(began)))
+			sleep.For(ctx, max(scanPause, scanRest*time.Since(began)))
 			continue
 		}
 		select {
@@ -198,14 +199,4 @@ func (s *Strays) Answer(ctx context.Context, poll []byte) ([]byte, error) {
 
 func encodeHead(a, b uint64) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, a), b)
-}
-
-// pause waits for a while. It returns false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
