@@ -68,12 +68,12 @@ type OtherTopics struct {
 }
 
 // Applications lists the applications of all gateways, without their filters and legs.
-func (c *Client) Applications(ctx context.Context) (ApplicationList, error) {
+func (c *Client) Applications(ctx context.Context) (out ApplicationList, err error) {
 	return read[ApplicationList](ctx, c, "/v1/applications", nil, nil)
 }
 
 // Application returns the application with this [Application.ID].
-func (c *Client) Application(ctx context.Context, id string) (Application, error) {
+func (c *Client) Application(ctx context.Context, id string) (out Application, err error) {
 	return read[Application](ctx, c, "/v1/applications", []string{id}, nil)
 }
 

@@ -22,7 +22,7 @@ type CarryReason struct {
 }
 
 // ForceDeleteCluster is DeleteCluster, also if sessions wait there to be carried. Their messages are lost.
-func (c *Client) ForceDeleteCluster(ctx context.Context, name string, w WriteOptions) (WriteResult, error) {
+func (c *Client) ForceDeleteCluster(ctx context.Context, name string, w WriteOptions) (res WriteResult, err error) {
 	r := request{method: http.MethodDelete, path: "/v1/clusters", segments: []string{name}}
 	r.query, r.header = w.query(), w.header()
 	r.query.Set("force", "true")

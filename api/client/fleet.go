@@ -64,12 +64,12 @@ const (
 )
 
 // ExportFleet returns the configuration. Applying it changes nothing.
-func (c *Client) ExportFleet(ctx context.Context) (Fleet, error) {
+func (c *Client) ExportFleet(ctx context.Context) (out Fleet, err error) {
 	return read[Fleet](ctx, c, "/v1/fleet:export", nil, nil)
 }
 
 // ApplyFleet writes what differs from f. If any part of f is invalid, it writes nothing.
-func (c *Client) ApplyFleet(ctx context.Context, f Fleet, o ApplyOptions, w WriteOptions) (FleetResult, error) {
+func (c *Client) ApplyFleet(ctx context.Context, f Fleet, o ApplyOptions, w WriteOptions) (out FleetResult, err error) {
 	flags := map[string]bool{"dry_run": o.DryRun, "prune": o.Prune, "force": o.Force, "change_ring": o.ChangeRing}
 	query := addFlags(w.query(), flags)
 	r := request{method: http.MethodPost, path: "/v1/fleet:apply", query: query, header: w.header(), body: f}

@@ -174,7 +174,7 @@ func (c *Client) startMove(ctx context.Context, spec MoveSpec, lines io.Reader, 
 }
 
 // ForceMove is ChangeMove for resume and revert. The move no longer waits for persistent applications.
-func (c *Client) ForceMove(ctx context.Context, id uint64, action string, w WriteOptions) (WriteResult, error) {
+func (c *Client) ForceMove(ctx context.Context, id uint64, action string, w WriteOptions) (res WriteResult, err error) {
 	r := request{method: http.MethodPost, path: "/v1/moves", query: w.query(), header: w.header()}
 	r.segments = []string{strconv.FormatUint(id, 10), action}
 	r.query.Set("force", "true")
