@@ -64,6 +64,7 @@ func newestSnapshotDir(t *testing.T, dataDir string) string {
 
 // A gateway whose newest snapshot is damaged starts from the one before, says so, and comes to the same tables.
 func TestDamagedSnapshotIsGoneAround(t *testing.T) {
+	t.Parallel()
 	g, sum := written(t)
 	newest := newestSnapshotDir(t, g.opts.DataDir)
 	if err := os.Truncate(filepath.Join(newest, "state.bin"), 20); err != nil {

@@ -172,6 +172,7 @@ func TestHungDisk(t *testing.T) {
 }
 
 func TestSlowDisk(t *testing.T) {
+	t.Parallel()
 	f := startWithDisks(t, 3)
 	sick := f.except(leader(t, f.all...))[0]
 	heal := sick.faults.Hang(t, "log")
@@ -185,6 +186,7 @@ func TestSlowDisk(t *testing.T) {
 }
 
 func TestCloseDoesNotWaitForHungDisk(t *testing.T) {
+	t.Parallel()
 	f := startWithDisks(t, 1)
 	g := f.all[0]
 	heal := g.faults.Hang(t, "log")
@@ -264,6 +266,7 @@ func TestFailingDisk(t *testing.T) {
 }
 
 func TestCloseWhileParked(t *testing.T) {
+	t.Parallel()
 	for _, op := range []string{"log", "stable"} {
 		t.Run(op, func(t *testing.T) {
 			f := startWithDisks(t, 3)
@@ -342,6 +345,7 @@ func TestBallast(t *testing.T) {
 }
 
 func TestWatermarks(t *testing.T) {
+	t.Parallel()
 	f := startWithDisks(t, 3)
 	first := leader(t, f.all...)
 	const size = 1000 << 20
@@ -384,6 +388,7 @@ func TestWatermarks(t *testing.T) {
 
 // With no room anywhere, a follower too says that it is the disk, and not a missing leader, that keeps a write out.
 func TestAllDisksFull(t *testing.T) {
+	t.Parallel()
 	f := startWithDisks(t, 3)
 	for _, g := range f.all {
 		g.faults.SetSpace(func(string) (int64, int64, error) { return 40 << 20, 1000 << 20, nil })
@@ -402,6 +407,7 @@ func TestAllDisksFull(t *testing.T) {
 
 // A follower that answers and applies nothing is an alarm of the leader.
 func TestFollowerStandsStill(t *testing.T) {
+	t.Parallel()
 	f := startWithDisks(t, 3)
 	first := leader(t, f.all...)
 	sick := f.except(first)[0]

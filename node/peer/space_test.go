@@ -57,6 +57,7 @@ func TestHandsOverToRoom(t *testing.T) {
 
 // Alone there is nobody to hand over to: writes are refused, and the tables go on.
 func TestTightAlone(t *testing.T) {
+	t.Parallel()
 	f := startWithDisks(t, 1)
 	g := f.all[0]
 	mustPropose(t, g, block("before"))

@@ -14,6 +14,7 @@ import (
 
 // TestAddRabbitMQAndAdopt names no product, and has a client whose name a careless page would run.
 func TestAddRabbitMQAndAdopt(t *testing.T) {
+	t.Parallel()
 	s := newStand(t, nil)
 	s.startBrokers("rabbit")
 	var port int

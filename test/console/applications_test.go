@@ -12,6 +12,7 @@ import (
 
 // TestApplications finds out which cluster an application misses, removes the application, and sets the device topics.
 func TestApplications(t *testing.T) {
+	t.Parallel()
 	s := startStand(t, fleet.Options{Applications: true})
 	s.addCluster("west")
 	s.addCluster("east")

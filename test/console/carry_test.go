@@ -9,6 +9,7 @@ import (
 
 // TestWaitingSessions turns carrying on, moves a sleeping device, and removes the cluster where its session waits.
 func TestWaitingSessions(t *testing.T) {
+	t.Parallel()
 	s := newStand(t, nil)
 	s.addCluster("west")
 	s.addCluster("east")

@@ -42,6 +42,7 @@ func (b *browser) clicks(name string) {
 
 // TestClickOnMovingPage moves the page while a button is down, as a new line about a failing node does.
 func TestClickOnMovingPage(t *testing.T) {
+	t.Parallel()
 	s := newStand(t, nil)
 	b := newBrowser(t, s.ctx, s.fleet.Gateways()[0].URL(), desktop)
 	b.open("/clusters")

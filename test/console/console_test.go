@@ -15,6 +15,7 @@ import (
 
 // TestRoles signs in with a token that may only read, and with one that may do more.
 func TestRoles(t *testing.T) {
+	t.Parallel()
 	tokens := filepath.Join(t.TempDir(), "tokens.yaml")
 	text := "- {name: guest, role: read, sha256: " + client.HashToken("reading") + "}\n- {name: ops, role: operate, sha256: " + client.HashToken("operating") + "}\n"
 	if err := os.WriteFile(tokens, []byte(text), 0o600); err != nil {
@@ -55,6 +56,7 @@ func TestRoles(t *testing.T) {
 // TestGatewayLost loses another gateway, then the one that serves the page, and then the leader for good. Two people watch, so that no gateway has to be lost
 // twice.
 func TestGatewayLost(t *testing.T) {
+	t.Parallel()
 	s := newStand(t, nil)
 	s.addCluster("west")
 	s.assign("meter-1", "west")

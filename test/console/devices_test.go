@@ -16,6 +16,7 @@ import (
 
 // TestRefusedDevice is somebody who is told that a device does not work: they find it, learn why, and put it right.
 func TestRefusedDevice(t *testing.T) {
+	t.Parallel()
 	s := newStand(t, nil)
 	s.addCluster("west")
 	for i, w := range windows {
@@ -61,6 +62,7 @@ func TestRefusedDevice(t *testing.T) {
 
 // TestLeftDevice finds out why a device lost its connection, and sees that the name of another one is not what it looks like.
 func TestLeftDevice(t *testing.T) {
+	t.Parallel()
 	s := newStand(t, nil)
 	s.addCluster("west")
 	s.assign("meter-1", "west")
@@ -80,6 +82,7 @@ func TestLeftDevice(t *testing.T) {
 
 // TestSearch finds one of 50 000 devices by a part of its key, and scrolls through all of them.
 func TestSearch(t *testing.T) {
+	t.Parallel()
 	s := newStand(t, nil)
 	s.addCluster("west")
 	const devices = 50_000

@@ -11,6 +11,7 @@ import (
 
 // TestHandOverSwitch saves the form of a cluster with TLS hand-over, then turns the switch off and on.
 func TestHandOverSwitch(t *testing.T) {
+	t.Parallel()
 	s := newStand(t, nil)
 	spec := client.ClusterSpec{Driver: "static", Addresses: map[string]string{"n1": nowhere}}
 	spec.TLS = &client.UpstreamTLS{HandOver: true} // is refused until the feature level is in force

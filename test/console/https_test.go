@@ -22,6 +22,7 @@ import (
 
 // TestHTTPS uses the console of gateways with certificates of an own authority, which the browser trusts. A browser that does not know it shows no console.
 func TestHTTPS(t *testing.T) {
+	t.Parallel()
 	authority, err := harness.NewAuthority(t.TempDir())
 	if err != nil {
 		t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 )
 
 func TestImportFromAnotherSystem(t *testing.T) {
+	t.Parallel()
 	s := newStand(t, nil)
 	s.addCluster("west")
 	file := filepath.Join(t.TempDir(), "inventory.json")

@@ -20,6 +20,7 @@ import (
 
 // TestMove moves 100 devices from its plan and watches them arrive. Then they return.
 func TestMove(t *testing.T) {
+	t.Parallel()
 	s := newStand(t, nil)
 	s.addCluster("west")
 	s.addCluster("east")
@@ -68,6 +69,7 @@ func TestMove(t *testing.T) {
 
 // TestMoveAndBack pauses a move while it runs, lets it go on, and then has its devices return.
 func TestMoveAndBack(t *testing.T) {
+	t.Parallel()
 	s := newStand(t, nil)
 	s.addCluster("west")
 	s.addCluster("east")
@@ -138,6 +140,7 @@ func TestMoveAndBack(t *testing.T) {
 
 // TestRebalance spreads the devices of a cluster over its nodes after one of them was empty.
 func TestRebalance(t *testing.T) {
+	t.Parallel()
 	s := newStand(t, nil)
 	const devices = 40
 	var connected sync.WaitGroup

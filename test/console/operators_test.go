@@ -18,6 +18,7 @@ import (
 
 // TestAddCluster adds a cluster with a wrong key, sees the reason, and corrects it. Then it empties a node.
 func TestAddCluster(t *testing.T) {
+	t.Parallel()
 	s := newStand(t, nil)
 	wrong := filepath.Join(t.TempDir(), "wrong")
 	s.must(os.WriteFile(wrong, []byte("console:another"), 0o600))
@@ -55,6 +56,7 @@ func TestAddCluster(t *testing.T) {
 
 // TestBrokenNode opens a cluster whose only node refuses connections. Every page agrees on that, although only another gateway has tried the node.
 func TestBrokenNode(t *testing.T) {
+	t.Parallel()
 	s := newStand(t, nil)
 	s.written("add lab", func() error {
 		_, err := s.api().PutCluster(s.ctx, "lab", client.ClusterSpec{Driver: "static", Addresses: map[string]string{"l1": "127.0.0.1:1"}}, client.WriteOptions{WaitAll: true})
@@ -74,6 +76,7 @@ func TestBrokenNode(t *testing.T) {
 
 // TestRules adds rules and changes their order, with the keyboard and with the mouse.
 func TestRules(t *testing.T) {
+	t.Parallel()
 	s := newStand(t, nil)
 	s.addCluster("west")
 	s.addCluster("east")
@@ -131,6 +134,7 @@ func TestRules(t *testing.T) {
 
 // TestImport looks at what a list would do, and applies it.
 func TestImport(t *testing.T) {
+	t.Parallel()
 	s := newStand(t, nil)
 	s.addCluster("west")
 	for _, w := range windows {

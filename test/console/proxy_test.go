@@ -48,6 +48,7 @@ func (p *loginProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func TestBehindReverseProxy(t *testing.T) {
+	t.Parallel()
 	tokens := filepath.Join(t.TempDir(), "tokens.yaml")
 	text := "- {name: ops, role: admin, sha256: " + client.HashToken("operating") + "}\n"
 	if err := os.WriteFile(tokens, []byte(text), 0o600); err != nil {

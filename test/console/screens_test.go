@@ -41,6 +41,7 @@ var views = []struct{ path, text string }{
 
 // TestEveryPage opens every page with a device that a careless page would run, and takes pictures with -screens.
 func TestEveryPage(t *testing.T) {
+	t.Parallel()
 	s := newStand(t, nil)
 	s.addCluster("west")
 	s.addCluster("east")

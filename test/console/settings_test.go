@@ -17,6 +17,7 @@ import (
 
 // TestSettings changes what happens to unknown devices and how fast sessions end, finds both in the history, and saves a backup.
 func TestSettings(t *testing.T) {
+	t.Parallel()
 	s := newStand(t, nil)
 	s.addCluster("west")
 	for _, w := range windows {
@@ -92,6 +93,7 @@ func (s *stand) restores(dir string) {
 
 // TestChangeCluster changes some settings of a cluster; the others stay.
 func TestChangeCluster(t *testing.T) {
+	t.Parallel()
 	s := newStand(t, nil)
 	s.addCluster("west")
 	s.addCluster("east")

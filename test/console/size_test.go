@@ -85,6 +85,7 @@ func (s *stand) keepPublishing(d *harness.Device, size int) {
 
 // TestTwoHundredClusters is an operator of a large fleet in which some clusters are broken and a move runs.
 func TestTwoHundredClusters(t *testing.T) {
+	t.Parallel()
 	s, devices := startLargeFleet(t)
 	// These three use different gateways. meter-101-1 has sent more than they will, and is idle now.
 	for id, size := range map[string]int{"meter-103-2": 3000, "meter-103-3": 900, "meter-104-1": 200} {
@@ -247,6 +248,7 @@ func (b *browser) inspects(w window, page string) {
 
 // TestChartOfManyGateways gives the chart's arithmetic more gateways than a test can start. The first one did not answer.
 func TestChartOfManyGateways(t *testing.T) {
+	t.Parallel()
 	s := newStand(t, nil)
 	b := newBrowser(t, s.ctx, s.fleet.Gateways()[0].URL(), desktop)
 	b.open("/gateways")

@@ -195,6 +195,7 @@ func (s *scene) checkDevices() {
 
 // TestHAProxy starts HAProxy with deploy/haproxy.cfg.
 func TestHAProxy(t *testing.T) {
+	t.Parallel()
 	s := newScene(t)
 	pairs := []string{"/etc/haproxy/turnout-api-ca.pem", s.authority.CAFile(), "port 8080 check", fmt.Sprintf("port %d check", s.ports["8080"])}
 	for port, at := range s.front {
@@ -242,6 +243,7 @@ func TestHAProxy(t *testing.T) {
 
 // TestNginx starts nginx with deploy/nginx.conf.
 func TestNginx(t *testing.T) {
+	t.Parallel()
 	s := newScene(t)
 	pairs := []string{"/run/nginx.pid", filepath.Join(s.dir, "nginx.pid"), "/var/log/nginx/error.log", filepath.Join(s.dir, "nginx.log")}
 	for port, at := range s.front {

@@ -78,6 +78,7 @@ func TestChartRefusesUpdateWhileDegraded(t *testing.T) {
 }
 
 func TestChartLeavesTimeToWaitForTheQuorum(t *testing.T) {
+	t.Parallel()
 	for values, seconds := range map[string]int{
 		"{}": 600, "shutdown: {quorumWaitSeconds: 0}": 0, "shutdown: {quorumWaitSeconds: null}": 600,
 	} {

@@ -73,6 +73,7 @@ nsenter --net=/run/%[1]s sh -ec 'ip link set lo up; ip address add %[2]s/64 dev 
 // TestChartRunsAsDocumented follows the Kubernetes page, and runs the pods on an IPv6 network, with port 443, two
 // million sessions and three zones.
 func TestChartRunsAsDocumented(t *testing.T) {
+	t.Parallel()
 	m := newMachine(t)
 	writeText(t, m.path("/run/values.yaml"), `maxSessions: 2000000
 shutdown: {delaySeconds: 0}
@@ -112,6 +113,7 @@ printf 'listener 1883\nallow_anonymous true\n' >/run/mosquitto.conf`)
 
 // TestChartTakesLargeNumbers loads what the chart makes of the bounds of its values, and of the same keys in `config`.
 func TestChartTakesLargeNumbers(t *testing.T) {
+	t.Parallel()
 	for _, values := range []string{
 		"{maxSessions: 10000000, shutdown: {delaySeconds: 300}, backup: {enabled: true, keep: 10000}}",
 		"{maxSessions: 1, shutdown: {delaySeconds: 0, closeRate: 100000}, replicas: 1}",
@@ -126,6 +128,7 @@ func TestChartTakesLargeNumbers(t *testing.T) {
 
 // TestChartZonesFromValues checks that zones in the values win over the zone of the node.
 func TestChartZonesFromValues(t *testing.T) {
+	t.Parallel()
 	for values, zones := range map[string][]string{
 		`{replicas: 4, zones: [a, b, "3"]}`: {"a", "b", "3", ""},
 		"config: {zone: cellar}":            {"cellar", "cellar", "cellar"},
@@ -145,6 +148,7 @@ func TestChartZonesFromValues(t *testing.T) {
 
 // TestReleasesInOneNamespace checks that no release selects the pods or Services of another.
 func TestReleasesInOneNamespace(t *testing.T) {
+	t.Parallel()
 	releases := []objects{
 		renderRelease(t, "turnout", "{monitoring: {enabled: true}, sharedNamespace: true}"),
 		renderRelease(t, "east", "monitoring: {enabled: true}"),
@@ -177,6 +181,7 @@ func TestReleasesInOneNamespace(t *testing.T) {
 // TestEachReleaseIsAJob gives Prometheus the relabelings of four releases and the alert rules. No target answers, so
 // each release must get an alert of its own, and another program must get none.
 func TestEachReleaseIsAJob(t *testing.T) {
+	t.Parallel()
 	m := newMachine(t)
 	config := `global: {scrape_interval: 1s, evaluation_interval: 1s}
 rule_files: [alerts.yaml]

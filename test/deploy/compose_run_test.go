@@ -159,6 +159,7 @@ func voters(n int) func(string) bool {
 // TestComposeGatewaysRun runs the gateways of the compose file from the image: they become healthy, find each other with the certificates and the
 // key of secrets.sh, take writes, stop by themselves in the time they have, and come back as who they were.
 func TestComposeGatewaysRun(t *testing.T) {
+	t.Parallel()
 	s := newStage(t)
 	all := s.compose.gateways()
 	s.secretsLikeKubernetes(all[2])

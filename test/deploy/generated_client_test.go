@@ -13,6 +13,7 @@ const fetchURL = `python3 -c 'import sys, urllib.request as r; sys.stdout.buffer
 
 // TestGeneratedClient generates a client from a gateway's OpenAPI document with oapi-codegen, and uses it.
 func TestGeneratedClient(t *testing.T) {
+	t.Parallel()
 	m, dir := newMachine(t), t.TempDir()
 	m.start("mosquitto", "-p", "1884")
 	m.serve("exec env TURNOUT_DATA_DIR=/run/a "+binary(t)+" serve --broker 127.0.0.1:1884", "console at")

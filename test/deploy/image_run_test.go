@@ -20,6 +20,7 @@ var printedToken = regexp.MustCompile(`(?m)^turnout_\S+$`)
 // TestImageRuns starts the image with the line of docs/getting-started/docker.md: the API answers on the host with the printed token, the command line works in the
 // container by both names, a device reaches a broker, and a new container with the same volume goes on.
 func TestImageRuns(t *testing.T) {
+	t.Parallel()
 	needImage(t)
 	ctx := bounded(t)
 	name := fmt.Sprintf("turnout-image-%d", os.Getpid())
@@ -73,6 +74,7 @@ func TestImageRuns(t *testing.T) {
 
 // TestImageWithBroker wants a routed device and a protected console from one docker run.
 func TestImageWithBroker(t *testing.T) {
+	t.Parallel()
 	needImage(t)
 	ctx := bounded(t)
 	name := fmt.Sprintf("turnout-broker-%d", os.Getpid())
@@ -121,6 +123,7 @@ func documentedRun(t *testing.T, name string) []string {
 
 // TestImageWithoutVolume wants a gateway that serves, and says that its data will not stay.
 func TestImageWithoutVolume(t *testing.T) {
+	t.Parallel()
 	needImage(t)
 	ctx := bounded(t)
 	id := must(t, ctx, "docker", "run", "--detach", image)

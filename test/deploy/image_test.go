@@ -45,6 +45,7 @@ func needImage(t *testing.T) {
 
 // TestImage looks at everything that the image holds and says of itself.
 func TestImage(t *testing.T) {
+	t.Parallel()
 	needImage(t)
 	ctx := bounded(t)
 	var about []struct {

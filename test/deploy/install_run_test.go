@@ -24,6 +24,7 @@ func goEnv(t *testing.T, origin, work string) []string {
 
 // TestGoInstall installs both programs from a Git server, which is a local repository here, and runs them.
 func TestGoInstall(t *testing.T) {
+	t.Parallel()
 	const version = "v0.99.0"
 	ctx, work := bounded(t), t.TempDir()
 	origin := filepath.Join(work, "origin.git")
@@ -45,6 +46,7 @@ func TestGoInstall(t *testing.T) {
 
 // TestOldImportPath compiles and runs a program that imports the client as turnout/api/client, by a replace directive.
 func TestOldImportPath(t *testing.T) {
+	t.Parallel()
 	root, err := filepath.Abs(file())
 	if err != nil {
 		t.Fatal(err)
@@ -74,7 +76,7 @@ func main() {
 			t.Fatal(err)
 		}
 	}
-	out, err := run(bounded(t), dir, "env", "GOPROXY=off", "GOSUMDB=off", "GOFLAGS=-mod=mod", "go", "run", ".")
+	out, err := run(bounded(t), dir, "env", "GOPROXY=off", "GOSUMDB=off", "GOFLAGS=-mod=mod -trimpath", "go", "run", ".")
 	if err != nil || out != "compiled" {
 		t.Errorf("%v: %s", err, out)
 	}
@@ -82,6 +84,7 @@ func main() {
 
 // TestMakeInstall installs into a directory, and removes all of it again.
 func TestMakeInstall(t *testing.T) {
+	t.Parallel()
 	ctx, dir := bounded(t), t.TempDir()
 	flags := []string{"-C", file(), "DESTDIR=" + dir, "PREFIX=/opt/turnout"}
 	must(t, ctx, "make", append(flags, "install")...)

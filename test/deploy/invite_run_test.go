@@ -57,6 +57,7 @@ func documentedLines(t *testing.T, page, pattern string, n int) []string {
 
 // TestOneCommand runs the README's commands as an ordinary user, while the package's service has the default ports.
 func TestOneCommand(t *testing.T) {
+	t.Parallel()
 	m := newMachine(t)
 	m.run("dpkg -i " + released(t, "*_"+runtime.GOARCH+".deb") + " && install -d -o nobody /home/reader")
 	m.serve("exec runuser -u turnout -- turnout serve --config /etc/turnout/turnout.yaml --listen :1999", " serves ")
@@ -76,6 +77,7 @@ func TestOneCommand(t *testing.T) {
 
 // TestFiveCommands follows docs/getting-started/invites.md: a gateway with data grows to three voters, and then the authority is lost.
 func TestFiveCommands(t *testing.T) {
+	t.Parallel()
 	m := newMachine(t)
 	m.run("dpkg -i " + released(t, "*_"+runtime.GOARCH+".deb"))
 	m.run(threeHosts)

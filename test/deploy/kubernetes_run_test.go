@@ -58,6 +58,7 @@ func newCertificate(t *testing.T, ctx context.Context, name string) map[string]s
 // TestKubernetesGatewaysRun starts the image as deploy/kubernetes describes the pods: with their configuration, environment, Secrets, user and
 // names. The gateways found a cluster, and serve a renewed certificate without a restart or a signal.
 func TestKubernetesGatewaysRun(t *testing.T) {
+	t.Parallel()
 	needImage(t)
 	ctx := bounded(t)
 	o := loadObjects(t)

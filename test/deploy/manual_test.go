@@ -34,6 +34,7 @@ var elsewhere = []string{
 // TestManual runs the commands of each page in one shell. Each page gets a fresh first cluster, so it cannot depend
 // on the commands of another page.
 func TestManual(t *testing.T) {
+	t.Parallel()
 	binary(t)
 	setup, _, found := strings.Cut(read(t, firstCluster), "\n## 6.")
 	if !found {

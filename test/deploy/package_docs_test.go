@@ -13,6 +13,7 @@ import (
 
 // TestReleasedFilesHaveNoDeadLinks follows the links in the installed deb and in the archive.
 func TestReleasedFilesHaveNoDeadLinks(t *testing.T) {
+	t.Parallel()
 	m := newMachine(t)
 	m.run("dpkg -i " + released(t, "*_"+runtime.GOARCH+".deb"))
 	m.run("mkdir /run/archive && tar -C /run/archive --strip-components=1 -xf " +

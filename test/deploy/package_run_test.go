@@ -27,6 +27,7 @@ dpkg-deb -Znone -b . /tmp/next.deb`)
 
 // TestPackage installs the deb on a fresh machine, connects a device through the gateway, upgrades and removes it.
 func TestPackage(t *testing.T) {
+	t.Parallel()
 	deb := released(t, "*_"+runtime.GOARCH+".deb")
 	m := newMachine(t)
 	says(t, m.run("dpkg -i "+deb), "systemd does not run here, so the gateway is not started")
@@ -86,6 +87,7 @@ func TestPackage(t *testing.T) {
 
 // TestPackageKeepsManualSetup installs the deb where somebody has set up a gateway by hand. dpkg must not ask: nobody answers.
 func TestPackageKeepsManualSetup(t *testing.T) {
+	t.Parallel()
 	deb := released(t, "*_"+runtime.GOARCH+".deb")
 	m := newMachine(t)
 	m.run(fakeSystemd)

@@ -67,6 +67,7 @@ const packagedUnit = " usr/lib/systemd/system/turnout.service"
 
 // TestDebHandsOver takes a gateway through good and bad upgrades under systemd.
 func TestDebHandsOver(t *testing.T) {
+	t.Parallel()
 	s := &installation{machine: bootMachine(t)}
 	s.install("1", "sed -i '/^NotifyAccess/d; s/ AF_UNIX//'"+packagedUnit) // the unit of releases without hand-over
 	s = connectDevice(s.machine)
@@ -114,6 +115,7 @@ func TestDebHandsOver(t *testing.T) {
 
 // TestRPMHandsOver replaces the rpm under systemd, which then restarts a successor that crashes.
 func TestRPMHandsOver(t *testing.T) {
+	t.Parallel()
 	m := bootMachine(t)
 	m.run("rm /usr/bin/deb-systemd-invoke")
 	rpm := released(t, "*.rpm")
@@ -130,6 +132,7 @@ func TestRPMHandsOver(t *testing.T) {
 
 // TestServiceOnPort443 uses the settings from the installation page, also through an upgrade.
 func TestServiceOnPort443(t *testing.T) {
+	t.Parallel()
 	s := &installation{machine: bootMachine(t)}
 	page := read(t, "docs", "getting-started", "install.md")
 	s.run("mkdir /etc/systemd/system/turnout.service.d")
@@ -146,6 +149,7 @@ func TestServiceOnPort443(t *testing.T) {
 
 // TestSuccessorEndsBesideOldProcess ends a successor while its parent, the old process, still drains TLS sessions.
 func TestSuccessorEndsBesideOldProcess(t *testing.T) {
+	t.Parallel()
 	s := &installation{machine: bootMachine(t)}
 	s.install("1")
 	s = connectDevice(s.machine)
@@ -174,6 +178,7 @@ mosquitto_sub -h 127.0.0.1 -p 8883 --cafile /etc/ca.crt --insecure -i tls-$i -t 
 
 // TestPackageReportsACrash has the old process die during the hand-over. Later, a drained successor stays stopped.
 func TestPackageReportsACrash(t *testing.T) {
+	t.Parallel()
 	s := &installation{machine: bootMachine(t)}
 	s.install("1")
 	s.awaitInstalledProgram()

@@ -14,6 +14,7 @@ const mostExposed = "20"
 
 // TestSystemdReadsTheUnit has systemd look for what it does not know in the unit, and for what a gateway could do that it need not.
 func TestSystemdReadsTheUnit(t *testing.T) {
+	t.Parallel()
 	ctx := bounded(t)
 	text := read(t, "deploy", "systemd", "turnout.service")
 	const installed = "/usr/local/bin/turnout"

@@ -17,6 +17,7 @@ import (
 
 // TestApplicationsWithRealClients has unchanged clients talk to devices on four Mosquittos and a RabbitMQ.
 func TestApplicationsWithRealClients(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	rabbit, err := harness.RabbitMQ(w.ctx, harness.RabbitMQOptions{Dir: t.TempDir()})
 	if err != nil {
@@ -61,6 +62,7 @@ func TestApplicationsWithRealClients(t *testing.T) {
 
 // TestOperatingAnApplication follows a persistent application through a fallback, a new cluster and a move.
 func TestOperatingAnApplication(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.pinToNamesake("west-1")
 	w.assign("mover", "east")

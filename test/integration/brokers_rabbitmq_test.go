@@ -36,6 +36,7 @@ func listRabbitClients(n *harness.RabbitMQNode) map[string]string {
 
 // TestRabbitMQCluster puts gateways in front of a running cluster, and then stops the node of its only URL.
 func TestRabbitMQCluster(t *testing.T) {
+	t.Parallel()
 	rabbit, err := harness.RabbitMQ(t.Context(), harness.RabbitMQOptions{Dir: t.TempDir(), Nodes: 3})
 	if err != nil {
 		t.Fatal(err)

@@ -124,6 +124,7 @@ func (w *world) deliverCommand(d *harness.Device, text string) {
 
 // TestMosquittosFoundInDNS has dnsmasq list a row of brokers.
 func TestMosquittosFoundInDNS(t *testing.T) {
+	t.Parallel()
 	w := newBrokerlessWorld(t)
 	ports := w.takePorts(3)
 	var services []string
@@ -158,6 +159,7 @@ func TestMosquittosFoundInDNS(t *testing.T) {
 
 // TestClientCertificateForBrokers reads from the broker's log which certificate it saw.
 func TestClientCertificateForBrokers(t *testing.T) {
+	t.Parallel()
 	w := newBrokerlessWorld(t)
 	ca, err := harness.NewAuthority(w.dir)
 	w.failOn(err)

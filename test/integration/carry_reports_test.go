@@ -101,6 +101,7 @@ func (s *sleeper) awaitHome(cluster string) {
 }
 
 func TestMessagesWaitForASleepingDevice(t *testing.T) {
+	t.Parallel()
 	s, west, east := startSleeper(t, 3), startMosquittoWithACL(t, "#"), startMosquittoWithACL(t, "#")
 	s.addCluster("west", "--carry-sessions --node n="+west)
 	s.addCluster("east", "--node n="+east)

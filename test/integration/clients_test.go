@@ -69,6 +69,7 @@ type clientScene struct {
 // TestRealClients lets clients that others have written do what devices do, straight at a mosquitto and through the gateway, over every kind
 // of listener. What a client sees must be the same.
 func TestRealClients(t *testing.T) {
+	t.Parallel()
 	s := newClientScene(t)
 	t.Run("paho-go", s.testPahoGo)
 	t.Run("paho-python", s.testPahoPython)

@@ -25,6 +25,7 @@ var batchDevices = flag.Int("batch-devices", 90, "connected devices in TestComma
 // TestCommandBatchLoad sends numbered commands to devices on three gateways and three Mosquitto clusters. It checks
 // outcomes and order at the devices, and logs the rate and the memory of the sending gateway: see docs/tasks/commands.md.
 func TestCommandBatchLoad(t *testing.T) {
+	t.Parallel()
 	w := newCommandWorld(t)
 	devices := make([]countingDevice, *batchDevices)
 	var keys [3][]string

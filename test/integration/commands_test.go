@@ -71,6 +71,7 @@ func (w *world) saveText(name, text string) (path string) {
 
 // TestCommandsOnNATS uses the command line. NATS closes a connection that publishes to a topic with a space.
 func TestCommandsOnNATS(t *testing.T) {
+	t.Parallel()
 	w := newCommandWorld(t)
 	var keys []string
 	for i := range 30 {

@@ -218,6 +218,7 @@ func TestGatewaysLeaveInOrder(t *testing.T) {
 // TestCertificateReload replaces the certificate of a listener under a session: SIGHUP serves the new one, a broken one changes nothing, and
 // the session stays.
 func TestCertificateReload(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	t.Cleanup(cancel)
 	w := &world{t: t, ctx: ctx, dir: t.TempDir()}

@@ -70,6 +70,7 @@ func alarmed(s client.Status, name string) bool {
 // are refused when it has none, and go on by themselves when there is room again; what is known is read all the while, and nothing stale is
 // acknowledged.
 func TestFullDisks(t *testing.T) {
+	t.Parallel()
 	dirs := smallDisks(t, 48)
 	s := newStand(t, standOptions{dataDir: dirs})
 	s.clusters(s.load.Clusters)

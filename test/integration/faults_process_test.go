@@ -17,6 +17,7 @@ import (
 // TestAllKilledLoseNothing kills every gateway at once, twice, in the middle of a stream of writes: whatever was acknowledged is back on each of them,
 // and their tables are the same.
 func TestAllKilledLoseNothing(t *testing.T) {
+	t.Parallel()
 	s := newStand(t, standOptions{})
 	s.clusters([]string{"west", "east"})
 	acknowledged := map[string]string{}
@@ -79,6 +80,7 @@ func (s *stand) writeUntilKilled(round, enough int) map[string]string {
 // TestMajorityGone kills two of three gateways: devices that are known go home through the last one, new ones get the node that they keep later, an
 // operator sees that something is wrong, and nothing is written.
 func TestMajorityGone(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.turnout("policy", "set", "weighted", "--wait", "all")
 	w.assign("known", "west")

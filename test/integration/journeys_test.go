@@ -18,6 +18,7 @@ import (
 
 // TestDevicesThroughLoadBalancer is a day of an operator and of devices with firmware that nobody can change.
 func TestDevicesThroughLoadBalancer(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	port := strconv.Itoa(w.mqtt)
 
@@ -105,6 +106,7 @@ func TestDevicesThroughLoadBalancer(t *testing.T) {
 
 // TestKilledLeaderLosesNoWrite kills the leader with SIGKILL under a stream of assignments while devices connect all the while.
 func TestKilledLeaderLosesNoWrite(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.assign("steady", "west")
 	var wg sync.WaitGroup
@@ -210,6 +212,7 @@ func (w *world) tryConnect(id string) error {
 
 // TestRestartOfEverything stops all three gateways, two of them with SIGKILL, and starts them again: the same tables.
 func TestRestartOfEverything(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	var lines strings.Builder
 	for i := range 5000 {
@@ -265,6 +268,7 @@ func (w *world) sameTables() client.Status {
 
 // TestBrokerNodeStopsAndComesBack stops a mosquitto that stays a member: its devices work on the other node and go home again.
 func TestBrokerNodeStopsAndComesBack(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	const id = "lock-93"
 	w.assign(id, "west")

@@ -45,6 +45,7 @@ const cutOffs = 8
 
 // TestBrokenBuildsAreCaught runs builds with a mistake in them through a fault that TestLinearizableProcesses has as well: clients must be able to tell.
 func TestBrokenBuildsAreCaught(t *testing.T) {
+	t.Parallel()
 	for _, b := range brokenBuilds {
 		t.Run(b.name, func(t *testing.T) {
 			s := newStand(t, standOptions{binary: build(t, b.Mistake)})

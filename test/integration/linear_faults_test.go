@@ -12,6 +12,7 @@ import (
 
 // TestLinearizableProcesses kills and stops processes and cuts the network between them while clients read and write.
 func TestLinearizableProcesses(t *testing.T) {
+	t.Parallel()
 	s := newStand(t, standOptions{})
 	s.clusters(s.load.Clusters)
 	faults := []struct {
@@ -77,6 +78,7 @@ const stoppedFor = 30 * time.Second
 // when it goes on, before it can know that others have led for long. What it then answers must not be stale, and nothing of it may be acknowledged
 // that does not last.
 func TestLeaderStoppedForLong(t *testing.T) {
+	t.Parallel()
 	s := newStand(t, standOptions{})
 	s.load.Clusters = linear.Names("cluster-", 60) // a write that waits so long keeps its own
 	s.clusters(s.load.Clusters)

@@ -43,6 +43,7 @@ func (w *world) shows(id string, texts ...string) {
 
 // TestMoveInWaves is an operator who moves some pumps first, looks after them, and lets the rest follow; some pumps are mosquitto_sub.
 func TestMoveInWaves(t *testing.T) {
+	t.Parallel()
 	const pumps = 20
 	w := newWorld(t)
 	var list strings.Builder
@@ -83,6 +84,7 @@ func TestMoveInWaves(t *testing.T) {
 
 // TestMoveInItsWindow has a window that is closed, and one over midnight or not that is open.
 func TestMoveInItsWindow(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	for _, id := range []string{"pump-1", "pump-2"} {
 		w.turnout("device", "assign", id, "west", "--wait", "all")

@@ -16,6 +16,7 @@ import (
 )
 
 func TestBetweenMosquittos(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, 3)
 	w.addMosquitto("west", true)
 	w.addMosquitto("east", false)
@@ -23,6 +24,7 @@ func TestBetweenMosquittos(t *testing.T) {
 }
 
 func TestBetweenMosquittoAndRabbitMQ(t *testing.T) {
+	t.Parallel()
 	rabbit, err := harness.RabbitMQ(t.Context(), harness.RabbitMQOptions{Dir: t.TempDir(), Nodes: 1})
 	if err != nil {
 		t.Fatal(err)

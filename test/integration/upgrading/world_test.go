@@ -55,7 +55,10 @@ func newWorldOf(t testing.TB, releases ...release) *world {
 	}
 	for i := range w.programs {
 		w.programs[i] = filepath.Join(w.dir, fmt.Sprint("turnout-", i))
-		w.must(os.WriteFile(w.programs[i], program, 0o700))
+		syscall.ForkLock.RLock() // a child of another test that inherits the open file would make the program busy
+		err := os.WriteFile(w.programs[i], program, 0o700)
+		syscall.ForkLock.RUnlock()
+		w.must(err)
 	}
 	w.authority, err = harness.NewAuthority(w.dir)
 	w.must(err)
