@@ -20,10 +20,13 @@ PREFIX   ?= /usr/local
 DESTDIR  ?=
 EPOCH    ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 
+# All targets compile with the same flags, so that they share the build cache. With -trimpath, other clones share it too.
+export CGO_ENABLED := 0
+export GOFLAGS := -trimpath $(filter-out -trimpath,$(shell $(GO) env GOFLAGS 2>/dev/null))
+
 # Tests marked parallel wait for timers, elections and slow peers, not for processors.
 WAITING := -parallel 8
-# The packages whose tests take longest begin first, so that the others run beside them. Not with the race detector: they would starve each other.
-PACKAGES := ./test ./node/peer ./proxy ./...
+TWO_AT_A_TIME = +$(MAKE) --no-print-directory --keep-going --jobs 2
 TEST_TAGS := integration,chaos
 APART    := -exec '$(CURDIR)/test/apart'
 
@@ -32,13 +35,17 @@ TEST_MODULES := test/deploy test/console test/webhook test/chaos/host
 MODULES := . $(TEST_MODULES)
 # $(call in-modules,MODULES,COMMAND) runs a command in each module, and stops at the first failure.
 in-modules = for module in $(1); do (cd $$module && $(2)) || exit 1; done
+# $(call test-files,REGEXP) lists the test files that have a matching line, and $(call dirs,FILES) their directories.
+test-files = $(shell grep -rl --include '*_test.go' --exclude-dir build --exclude-dir testdata '$(1)' .)
+dirs = $(patsubst ./%/,%,$(sort $(dir $(1))))
 
 LDFLAGS := -s -w -X main.release=$(VERSION)
 UNIT    := $(DESTDIR)$(PREFIX)/lib/systemd/system/turnout.service
 SHARE   := $(DESTDIR)$(PREFIX)/share
 COMPLETIONS := $(SHARE)/bash-completion/completions/turnout $(SHARE)/zsh/site-functions/_turnout $(SHARE)/fish/vendor_completions.d/turnout.fish
-STATIC  := CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)'
+STATIC  := $(GO) build -ldflags '$(LDFLAGS)'
 
+.PHONY: test-main test-modules race-main race-modules integration-programs
 .PHONY: help build manual install uninstall release demo test race test-integration lint tidy check-modules fuzz bench compare image image-test chaos chaos-long kubernetes ci clean
 
 help: ## list the targets
@@ -49,7 +56,7 @@ build: ## compile the static binaries into bin/
 
 manual: ## write the man pages and shell completions into build/manual
 	rm -rf build/manual
-	SOURCE_DATE_EPOCH=$(EPOCH) $(GO) run -trimpath -tags manual ./cmd/turnout build/manual
+	SOURCE_DATE_EPOCH=$(EPOCH) $(GO) run -tags manual ./cmd/turnout build/manual
 
 # It compiles nothing, so that root needs neither Go nor a cache of its own.
 install: ## install what `make build manual` made below PREFIX; DESTDIR is put before it, for packages
@@ -81,26 +88,62 @@ demo: ## three gateways and two broker clusters in one process; Ctrl-C ends it
 	@bin/turnout-demo $(DEMOFLAGS)
 
 test: ## all tests that need nothing but Go
-	CGO_ENABLED=0 $(GO) test -timeout 20m -p 4 $(WAITING) $(APART) $(PACKAGES)
-	$(call in-modules,$(TEST_MODULES),CGO_ENABLED=0 $(GO) test -timeout 20m $(WAITING) $(APART) ./...)
+	$(TWO_AT_A_TIME) test-main test-modules
 
 race: ## the same tests with the race detector (needs a C compiler)
-	$(call in-modules,$(MODULES),$(GO) test -race -timeout 30m $(WAITING) $(APART) ./...)
+	$(TWO_AT_A_TIME) race-main race-modules
+
+# The compiler and the linker run at a low priority, so that they do not starve the tests that have started.
+GO_TEST = $(GO) test -toolexec nice -timeout 30m $(WAITING) $(APART)
+
+# The packages whose tests take longest begin first, so that the others run beside them.
+test-main:
+	$(GO_TEST) -p 4 ./test ./node/peer ./proxy ./...
+
+test-modules:
+	$(call in-modules,$(TEST_MODULES),$(GO_TEST) ./...)
+
+# With the race detector, ./test needs both processors. So it keeps its place near the end, when node/peer has finished.
+race-main:
+	CGO_ENABLED=1 $(GO_TEST) -race -p 3 ./node/peer ./...
+
+race-modules:
+	$(call in-modules,$(TEST_MODULES),CGO_ENABLED=1 $(GO_TEST) -race ./...)
+
+# A suite is a directory with tests behind the integration tag. Two suites run at a time, in this order. The upgrades load
+# both processors, so the short suites run beside them and the browser starts later.
+FIRST_SUITES := test/integration/upgrading
+LAST_SUITES  := test/console test/integration test/deploy
+INTEGRATION_FILES = $(call test-files,^//go:build.*integration)
+SUITES = $(FIRST_SUITES) $(filter-out $(FIRST_SUITES) $(LAST_SUITES),$(call dirs,$(INTEGRATION_FILES))) $(LAST_SUITES)
 
 # It builds packages for this machine alone.
-test-integration: TARGETS = linux/$(shell $(GO) env GOARCH)
-test-integration: build release $(HELM) $(RELEASED:%=build/turnout-%) ## real processes: three gateways behind HAProxy before mosquitto, and other people's clients (.ci/run names the packages)
-	$(GO) test -tags integration -count=1 -timeout 20m ./test/integration/... ./test/harness/... ./test/chaos/stand ./proxy/listenertls
-	$(GO) test $(APART) -tags integration -count=1 -timeout 20m ./node/upgrade ./proxy/tlsrecord
-	$(call in-modules,test/deploy test/console,$(GO) test -tags integration -count=1 -timeout 20m ./...)
+integration-programs: TARGETS = linux/$(shell $(GO) env GOARCH)
+integration-programs: build release $(HELM) $(RELEASED:%=build/turnout-%)
+
+test-integration: integration-programs ## real gateways, brokers, load balancers, packages and a browser; SUITES=test/console TESTFLAGS=-v runs one directory
+	$(TWO_AT_A_TIME) $(SUITES:%=%.suite)
+
+# How many parallel tests of a suite run at a time.
+AT_ONCE = 4
+test/console.suite: AT_ONCE = 2
+test/integration/upgrading.suite: AT_ONCE = 8
+# These two need the machine's network, for the ports of containers and to download modules.
+test/deploy.suite test/chaos/stand.suite: APART =
+
+# It runs only the tagged tests, because `make test` runs the others. Tests that call make must not inherit its flags.
+%.suite:
+	@tests=$$(grep -l '^//go:build.*integration' $*/*_test.go | xargs sed -n 's/^func \(Test[^(]*\)(.*/\1/p' | paste -sd '|' -); \
+	MAKEFLAGS= $(GO) test -C $* -tags integration -count=1 -timeout 20m -parallel $(AT_ONCE) $(APART) \
+	  -run "^($$tests)\$$" . $(TESTFLAGS)
 
 lint: ## gofmt, go vet for Linux and macOS, staticcheck; ESLint, tsc and ShellCheck
 	.ci/lint-scripts
 	@test -z "$$(gofmt -l .)" || { echo "gofmt would change:"; gofmt -l .; exit 1; }
 	$(call in-modules,$(MODULES),$(GO) vet ./...)
 	$(call in-modules,$(MODULES),$(GO) vet -tags $(TEST_TAGS) ./...)
-	$(call in-modules,$(MODULES),CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 $(GO) vet -trimpath -tags integration ./...)
-	CGO_ENABLED=0 GOOS=darwin GOARCH=amd64 $(GO) build -trimpath ./cmd/...
+	$(call in-modules,$(MODULES),GOOS=darwin GOARCH=arm64 $(GO) vet -tags integration ./...)
+	GOOS=darwin GOARCH=amd64 $(GO) build ./cmd/...
 	staticcheck=$$($(GO) tool -n staticcheck) && \
 	  $(call in-modules,$(MODULES),"$$staticcheck" ./... && "$$staticcheck" -tags $(TEST_TAGS) ./...)
 
@@ -110,15 +153,20 @@ tidy: ## update go.mod and go.sum of every module
 check-modules: ## download and verify the dependencies of every module; fails if `make tidy` would change a file
 	$(call in-modules,$(MODULES),$(GO) mod download && $(GO) mod verify && $(GO) mod tidy -diff)
 
+# It links one instrumented binary for each package that has a fuzz target.
 fuzz: ## every fuzz target for FUZZTIME each
-	@$(call in-modules,$(MODULES),for pkg in $$($(GO) list -f '{{.Dir}}' ./...); do \
-	  grep -qs '^func Fuzz' $$pkg/*_test.go || continue; \
-	  targets=$$($(GO) test -list '^Fuzz' $$pkg) || exit 1; \
-	  for target in $$(echo "$$targets" | grep '^Fuzz'); do \
-	    echo "== $$pkg $$target"; \
-	    $(GO) test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 20x $$pkg || exit 1; \
-	  done; \
-	done)
+	@set -e; binary='$(CURDIR)/build/fuzz.test'; cache=$$($(GO) env GOCACHE)/fuzz; \
+	for dir in $(call dirs,$(call test-files,^func Fuzz)); do ( \
+	  cd $$dir; \
+	  $(GO) test -c -fuzz . -o "$$binary"; \
+	  corpus=$$cache/$$($(GO) list); \
+	  targets=$$("$$binary" -test.list '^Fuzz'); \
+	  for target in $$targets; do \
+	    echo "== $$dir $$target"; \
+	    "$$binary" -test.run '^$$' -test.fuzz "^$$target\$$" -test.fuzzcachedir "$$corpus" \
+	      -test.fuzztime $(FUZZTIME) -test.fuzzminimizetime 20x -test.paniconexit0; \
+	  done \
+	); done
 
 bench: ## every benchmark; BENCH=regexp chooses
 	$(call in-modules,$(MODULES),$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...)
@@ -168,13 +216,13 @@ chaos-long: image image-test ## the same for hours, CHAOSTIME=2h, and with build
 $(RELEASED:%=build/turnout-%): build/turnout-%:
 	rm -rf $@.src && mkdir -p $@.src
 	git archive --output $@.src/source.tar $* && tar -xf $@.src/source.tar -C $@.src
-	CGO_ENABLED=0 $(GO) build -C $@.src -trimpath -buildvcs=false -ldflags '-s -w -X main.release=$*' -o '$(CURDIR)/$@' ./cmd/turnout
+	$(GO) build -C $@.src -buildvcs=false -ldflags '-s -w -X main.release=$*' -o '$(CURDIR)/$@' ./cmd/turnout
 	rm -rf $@.src
 
 # Helm is built from its Go module once and kept in build/, so that go.mod stays free of it. Most of it is generated code of Kubernetes,
 # which compiles a quarter faster without optimization.
 $(HELM):
-	GOBIN=$(CURDIR)/build CGO_ENABLED=0 $(GO) install -gcflags='k8s.io/...=-N -l' helm.sh/helm/v4/cmd/helm@$(HELM_VERSION)
+	GOBIN=$(CURDIR)/build $(GO) install -gcflags='k8s.io/...=-N -l' helm.sh/helm/v4/cmd/helm@$(HELM_VERSION)
 	mv build/helm $@
 
 kubernetes: $(HELM) ## deploy/kubernetes from the chart in deploy/helm; HELMFLAGS="--values mine.yaml" and KUBERNETES=directory for your own
