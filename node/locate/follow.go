@@ -34,6 +34,7 @@ type survey struct {
 	doubted  []fsm.GatewayID // may have a stray
 	vouching int             // gateways that have none
 	blind    bool            // a gateway that cannot be asked may have one, or the local tables lag
+	hidden   bool            // the last filter of a gateway that cannot be asked has the key
 }
 
 // surveyFilters looks a key up in the filters of all gateways, and begins to follow those that are new. With all, each
@@ -52,7 +53,8 @@ func (r *Router) surveyFilters(rec *record, all bool) (s survey) {
 		}
 		switch {
 		case id != self && (f.failed || now.Sub(f.heard) > lease):
-			s.blind = s.blind || r.Network.Alive(id) || f.filter.contains(rec.bucket) && now.Sub(f.heard) < mournTime
+			s.hidden = s.hidden || f.filter.contains(rec.bucket) && now.Sub(f.heard) < mournTime
+			s.blind = s.blind || s.hidden || r.Network.Alive(id)
 		case !all && (id == self && ownVouches || id != self && f.filter.vouchesFor(rec)):
 			s.vouching++
 		default:

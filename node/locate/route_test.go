@@ -229,3 +229,30 @@ func TestShortestKeyDecidesAmongUnrecordedDevices(t *testing.T) {
 		w.expect("devices/b/cmd/open", fsm.ErrUnknownDevice)
 	})
 }
+
+func TestSilentGatewayMayHaveASecondClientOfAKey(t *testing.T) {
+	for _, tc := range []struct {
+		name, identity    string
+		silent, answering string // where the two gateways have a client of the key
+		want              any
+	}{
+		{"a stray is hidden", "{username}", "west/w2", "west/w1", fsm.ErrPlaceUncertain},
+		{"the one at home is hidden", "{username}", "west/w1", "west/w2", fsm.ErrPlaceUncertain},
+		{"both are at home", "{username}", "west/w1", "west/w1", "west/w1"},
+		{"a key has one client, which has reconnected", "{client_id}", "west/w2", "west/w1", "west/w1"},
+	} {
+		for _, silence := range []time.Duration{0, settleTime} { // before and after the router notices
+			t.Run(tc.name, func(t *testing.T) {
+				play(t, func(w *world) {
+					w.writeAll(func(g *gateway) { g.Write(&fsm.PutSettings{Identity: &tc.identity, Force: true}) })
+					w.connect(2, "a", "first", tc.silent)
+					w.connect(1, "a", "second", tc.answering)
+					time.Sleep(settleTime)
+					w.gateways[2].cut.Store(true)
+					time.Sleep(silence)
+					w.expect("devices/a/cmd", tc.want)
+				})
+			})
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -173,24 +174,31 @@ func (r *Router) gatherFacts(ctx context.Context, key fsm.DeviceKey) locator.Fac
 	rec := readRecord(r.Tables, key)
 	hasHome := rec.leg != fsm.Leg{} && !rec.home.Cluster.OnStandby
 	s := r.surveyFilters(&rec, false)
-	found := r.askDoubted(ctx, key, s)
+	found, answered := r.askDoubted(ctx, key, s)
+	isAway := func(at locator.Location) bool { return !rec.isAtHome(at.Cluster, at.Node) }
 	askAll := !hasHome || !found.Complete // only a session, or the answers of all, can settle it
-	if len(found.At) > 0 {                // if one is away, there may be a newer session at home
-		askAll = hasHome && slices.ContainsFunc(found.At, func(at locator.Location) bool { return !rec.isAtHome(at.Cluster, at.Node) })
+	if len(found.At) > 0 {
+		askAll = hasHome && slices.ContainsFunc(found.At, isAway) // there may be a newer session at home
 	}
 	if askAll && s.vouching > 0 {
-		found = r.askDoubted(ctx, key, r.surveyFilters(&rec, true))
+		found, _ = r.askDoubted(ctx, key, r.surveyFilters(&rec, true))
 	}
-	return locator.Facts{Key: key, Home: rec.home, Recorded: rec.home.Cluster != nil, Found: found, Explain: r.Explain}
+	f := locator.Facts{Key: key, Home: rec.home, Recorded: rec.home.Cluster != nil, Found: found, Explain: r.Explain}
+	// If several clients can share the key, one session does not account for the others. A silent gateway may have a
+	// stray. If the sessions found are strays, it may have the one at home.
+	if len(found.At) > 0 && !found.Complete && !strings.Contains(r.Tables.Topology().Settings.Identity, "{client_id}") {
+		f.Hidden = s.hidden || !answered || hasHome && slices.ContainsFunc(found.At, isAway)
+	}
+	return f
 }
 
-// askDoubted asks the gateways whose filters do not vouch for the record.
-func (r *Router) askDoubted(ctx context.Context, key fsm.DeviceKey, s survey) locator.Whereabouts {
-	if len(s.doubted) == 0 {
-		return locator.Whereabouts{Complete: !s.blind}
+// askDoubted asks the gateways whose filters do not vouch for the record, and reports whether all of them answered.
+func (r *Router) askDoubted(ctx context.Context, key fsm.DeviceKey, s survey) (found locator.Whereabouts, answered bool) {
+	if answered = len(s.doubted) == 0; !answered {
+		found.At, answered = r.LocateAt(ctx, key, s.doubted)
 	}
-	at, complete := r.LocateAt(ctx, key, s.doubted)
-	return locator.Whereabouts{At: at, Complete: complete && !s.blind}
+	found.Complete = answered && !s.blind
+	return found, answered
 }
 
 // predictHome serves absent devices of clusters that record none, if the key alone decides their cluster.

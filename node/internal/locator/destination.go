@@ -49,7 +49,9 @@ type Facts struct {
 	Home     Home
 	Recorded bool // false: Home is only where the policy for unknown devices would put it
 	Found    Whereabouts
-	Carried  fsm.Place // of a session that Turnout carries, from ledger.Fence; may be zero
+	// Hidden says that a silent gateway may have another client identifier of this key, besides those in Found.
+	Hidden  bool
+	Carried fsm.Place // of a session that Turnout carries, from ledger.Fence; may be zero
 	// Explain says where the device would connect now. Choose calls it only if the home does not decide.
 	Explain func(route.ExplainRequest) route.Explanation
 }
@@ -69,6 +71,9 @@ type Destination struct {
 //
 // The errors are fsm.ErrUnknownDevice and fsm.ErrPlaceUncertain.
 func Choose(topo *fsm.Topology, f *Facts, p Policy) (d Destination, err error) {
+	if p.EveryClient && f.Hidden {
+		return d, fsm.ErrPlaceUncertain
+	}
 	if d = p.followConnections(topo, f); len(d.Places) == 0 {
 		d.Places, err = p.findAbsent(topo, f, d.Presence)
 	}

@@ -78,6 +78,7 @@ func TestChoose(t *testing.T) {
 		{"an older connection at home", func(s *scene) { s.connect("x", "w1"); s.connect("x", "w2") }, "w2 here x", "w2 here x"},
 		{"a gateway does not answer", silent, "w1 unknown", "uncertain"},
 		{"but another one has the device", func(s *scene) { silent(s); s.connect("x", "w2") }, "w2 here x", "w2 here x"},
+		{"and the silent one may have a second client", func(s *scene) { s.connect("x", "w2"); s.Hidden = true }, "w2 here x", "uncertain"},
 		{"two clients, one at home", func(s *scene) { s.connect("x", "w1"); s.connect("y", "w2") }, "w1 here", "w2 w1 here"},
 		{"two clients, none at home", func(s *scene) { s.connect("x", "w3"); s.connect("y", "w2") }, "w2 here", "w2 w3 here"},
 		{"clients without identifiers", func(s *scene) { s.connect("", "w3"); s.connect("", "w2") }, "w2 here", "w2 w3 here"},
