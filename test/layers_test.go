@@ -108,7 +108,7 @@ var rooms = map[string]room{
 	"proxy/application/preface": {[]string{"proxy/event", "proxy/mqtt", "proxy/proxyheader", "proxy/websocket"}, "the transports of device listeners on a blocking connection"},
 
 	"api/fanout":   {nil, "ground floor: jobs in parallel and in order, whatever they do"},
-	"node/command": {[]string{"node/transit", "node/ledger", "api", "api/client", "fsm", "node/internal/channel", "proxy/route", "node/internal/rpc", "node/internal/locator"}, "it decides whether and where a command is sent; channel knows how"},
+	"node/command": {[]string{"node/transit", "node/ledger", "api", "api/client", "fsm", "node/internal/channel", "proxy/route", "node/internal/rpc", "node/internal/locator", "node/upstream/driver"}, "it decides whether and where a command is sent; channel knows how"},
 
 	"test/harness/tables": {[]string{"fsm"}, "replicated tables without Raft, for the tests of packages that read them"},
 	"test/harness/stub":   {[]string{"fsm"}, "servers that speak as the spec of a cluster says, for the tests of discovery and channels"},

@@ -97,6 +97,18 @@ func TestDestinationOfACommand(t *testing.T) {
 	}
 }
 
+func TestCommandSaysThatItGuessed(t *testing.T) {
+	w := newWorld(t, startChannel(t))
+	w.found.Complete = false
+	if r := w.send("valve", "1"); r.Outcome != client.OutcomeAccepted || !strings.Contains(r.Detail, "a gateway did not answer") {
+		t.Errorf("a guess: %+v", r)
+	}
+	w.connect("valve", "east/e1")
+	if r := w.send("valve", "2"); r.Outcome != client.OutcomeAccepted || strings.Contains(r.Detail, "gateway") {
+		t.Errorf("a device that was found: %+v", r)
+	}
+}
+
 // isFenceBusy sends the order with which another gateway confirms a switch of the valve's session.
 func (w *world) isFenceBusy() bool {
 	ctx, cancel := context.WithCancel(w.t.Context())

@@ -6,6 +6,7 @@ package command
 import (
 	"context"
 	"encoding/base64"
+	"strings"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -17,6 +18,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/internal/locator"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/ledger"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 	"github.com/turnout-mqtt/turnout/proxy/route"
 )
 
@@ -28,6 +30,9 @@ const (
 	// searchPatience is how long commands wait for a slow search before they start another one.
 	searchPatience = 25 * time.Millisecond
 )
+
+// guessedHome warns that an accepted command may have missed a device that is away from home.
+const guessedHome = "a gateway did not answer, so the command went to the device's home"
 
 // Network reaches the gateways of the roster. *peer.Peer is one.
 type Network interface {
@@ -152,6 +157,9 @@ func (s *Service) publishCommand(
 	d := s.o.Channels.Publish(ctx, target, convertCommand(cmd))
 	if target.Parts.ClientID == "" && target.Cluster.Spec.Channel.Kind == fsm.ChannelEMQX {
 		d.Result = channel.WithoutProof(d.Result)
+	}
+	if found.Presence() == locator.Unknown && at == (fsm.Place{}) && d.Outcome == driver.Accepted {
+		d.Detail = strings.TrimPrefix(d.Detail+"; "+guessedHome, "; ")
 	}
 	return client.CommandResult{
 		Outcome: string(d.Outcome), Detail: d.Detail, Cluster: string(target.Cluster.Name), Node: string(d.Node.Name),
