@@ -18,6 +18,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -35,7 +36,7 @@ func TestProtocolOnlyGrows(t *testing.T) {
 		t.Fatal(err)
 	}
 	now := protocol{}
-	checkPackages(t, "../../...", now.addNode)
+	checkPackages(t, "../../...", func(info *types.Info, node ast.Node) { now.addNode(t, info, node) })
 	added := maps.Clone(now)
 	for line := range strings.Lines(string(text)) {
 		if line = strings.TrimSpace(line); !now[line] {
@@ -56,7 +57,7 @@ func TestProtocolOnlyGrows(t *testing.T) {
 type protocol map[string]bool
 
 // addNode adds a declaration of a Method, or a use of the link of an upgrade.
-func (p protocol) addNode(info *types.Info, node ast.Node) {
+func (p protocol) addNode(t *testing.T, info *types.Info, node ast.Node) {
 	switch n := node.(type) {
 	case *ast.CompositeLit:
 		if m, ok := info.TypeOf(n).(*types.Named); ok && strings.HasSuffix(m.Origin().String(), "/rpc.Method[Request, Reply any]") {
@@ -65,6 +66,9 @@ func (p protocol) addNode(info *types.Info, node ast.Node) {
 				fields[e.(*ast.KeyValueExpr).Key.(*ast.Ident).Name] = e.(*ast.KeyValueExpr).Value
 			}
 			call, codec := "peer "+constant.StringVal(info.Types[fields["Name"]].Value), fields["Codec"]
+			if !callName.MatchString(call) || p.hasCall(call) { // a Mux would keep only one of two handlers
+				t.Errorf("%s: the name is not valid, or is declared twice", call)
+			}
 			p.addPart(call+" request "+nameCodec(codec), m.TypeArgs().At(0))
 			p.addPart(call+" reply "+nameCodec(cmp.Or(fields["ReplyCodec"], codec)), m.TypeArgs().At(1))
 		}
@@ -88,6 +92,12 @@ func (p protocol) addNode(info *types.Info, node ast.Node) {
 			}
 		}
 	}
+}
+
+var callName = regexp.MustCompile(`^peer [a-z-]+$`)
+
+func (p protocol) hasCall(call string) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(p)), func(line string) bool { return strings.HasPrefix(line, call+" ") })
 }
 
 func nameCodec(codec ast.Expr) string {
