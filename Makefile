@@ -27,7 +27,7 @@ export GOFLAGS := -trimpath $(filter-out -trimpath,$(shell $(GO) env GOFLAGS 2>/
 # Tests marked parallel wait for timers, elections and slow peers, not for processors.
 WAITING := -parallel 8
 TWO_AT_A_TIME = +$(MAKE) --no-print-directory --keep-going --jobs 2
-TEST_TAGS := integration,chaos
+TEST_TAGS := integration,chaos,onebroker
 APART    := -exec '$(CURDIR)/test/apart'
 
 # Tests that need Kubernetes, chromedp or FUSE are separate modules, so that users of api/client do not inherit those.
@@ -170,6 +170,10 @@ fuzz: ## every fuzz target for FUZZTIME each
 
 bench: ## every benchmark; BENCH=regexp chooses
 	$(call in-modules,$(MODULES),$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...)
+
+.PHONY: one-broker
+one-broker: build ## seeded histories at one Mosquitto and through three gateways: JUDGEFLAGS="-seeds 200" (docs/reference/one-broker.md)
+	$(GO) test $(APART) -tags onebroker -count=1 -timeout 0 -parallel 4 -v -run '^TestOneBroker$$' ./test/onebroker $(JUDGEFLAGS)
 
 compare: build ## the table of docs/reference/benchmarks.md, beside HAProxy: about 40 minutes; COMPARE=quick about 6
 	$(GO) run $(APART) ./test/compare -quick=$(if $(filter quick,$(COMPARE)),true,false)

@@ -97,9 +97,9 @@ func ConnectDevice(ctx context.Context, o DeviceOptions) (*Device, error) {
 		return nil, fmt.Errorf("connect device: %w", err)
 	}
 	if len(o.Subscribe) > 0 {
-		if err := d.client.subscribe(ctx, o.Subscribe); err != nil {
+		if err := d.Subscribe(ctx, o.Subscribe...); err != nil {
 			d.Kill()
-			return nil, fmt.Errorf("subscribe device: %w", err)
+			return nil, err
 		}
 	}
 	return d, nil
@@ -118,6 +118,14 @@ func (d *Device) LocalAddr() string { return d.conn.LocalAddr().String() }
 func (d *Device) Publish(ctx context.Context, m Message) error {
 	if err := d.client.publish(ctx, m); err != nil {
 		return fmt.Errorf("publish from device: %w", err)
+	}
+	return nil
+}
+
+// Subscribe subscribes with QoS 1 and waits for the SUBACK. A rejected filter is an error.
+func (d *Device) Subscribe(ctx context.Context, filters ...string) error {
+	if err := d.client.subscribe(ctx, filters); err != nil {
+		return fmt.Errorf("subscribe device: %w", err)
 	}
 	return nil
 }
