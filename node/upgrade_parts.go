@@ -54,7 +54,7 @@ func (n *Node) finishParts(ctx context.Context) {
 	n.transit.Finish(ctx)
 }
 
-// expectParts begins a hand-over in the successor, before its peer opens. It owns conn from now on.
+// expectParts joins the upgrade in the successor, whose peer is still closed. It owns conn from now on.
 func (n *Node) expectParts(ctx context.Context, conn net.Conn) error {
 	return n.transit.Join(ctx, conn)
 }
