@@ -253,10 +253,11 @@ func (n *raftNode) leadsInTerm(id raft.ServerID, term uint64) bool {
 // leads reports whether this gateway leads as far as it knows. One that is cut off from the others leads nobody.
 func (c *consensus) leads() bool { return c.State() == raft.Leader && !c.stream.Isolated() }
 
-// leader returns the gateway that leads as far as this one knows.
+// leader returns the gateway that leads as far as this one knows. A candidate knows none. Raft may still name one: it
+// notes the sender of a message that arrives as an election begins, and failed elections never clear that.
 func (c *consensus) leader() (link.Target, bool) {
 	address, id := c.LeaderWithID()
-	if id == "" || address == "" {
+	if id == "" || address == "" || c.State() == raft.Candidate {
 		return link.Target{}, false
 	}
 	t, err := link.ParseTarget(string(address))
