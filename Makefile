@@ -104,8 +104,9 @@ test-modules:
 	$(call in-modules,$(TEST_MODULES),$(GO_TEST) ./...)
 
 # With the race detector, ./test needs both processors. So it keeps its place near the end, when node/peer has finished.
+# Only two packages run at a time, because the other modules run beside them and starved gateways lose their leader.
 race-main:
-	CGO_ENABLED=1 $(GO_TEST) -race -p 3 ./node/peer ./...
+	CGO_ENABLED=1 $(GO_TEST) -race -p 2 ./node/peer ./...
 
 race-modules:
 	$(call in-modules,$(TEST_MODULES),CGO_ENABLED=1 $(GO_TEST) -race ./...)
