@@ -177,6 +177,9 @@ func specFrom(in *client.ClusterSpec) fsm.ClusterSpec {
 	s.NotSticky = in.Sticky != nil && !*in.Sticky
 	s.MaxDevices, s.NewDevicesPerSecond = in.MaxDevices, in.NewDevicesPerSecond
 	s.CarrySessions = in.CarrySessions
+	for _, template := range in.DeviceSubscriptions {
+		s.DeviceSubscriptions = append(s.DeviceSubscriptions, fsm.SubscriptionTemplate(template))
+	}
 	s.NoReturns, s.ReturnsPerSecond = in.ReturnHome != nil && !*in.ReturnHome, in.ReturnsPerSecond
 	s.Standby, s.StandbyAfter, s.StandbyReturn = fsm.ClusterName(in.Standby), in.StandbyAfterSeconds, in.StandbyReturnSeconds
 	return s
@@ -203,6 +206,9 @@ func specJSON(s *fsm.ClusterSpec) client.ClusterSpec {
 	}
 	// Always present: released clients of revision 2 do not name their revision, and show it by sending this field back.
 	out.ReturnHome = new(!s.NoReturns)
+	for _, template := range s.DeviceSubscriptions {
+		out.DeviceSubscriptions = append(out.DeviceSubscriptions, string(template))
+	}
 	if len(s.Addresses) > 0 {
 		out.Addresses = make(map[string]string, len(s.Addresses))
 		for name, addr := range s.Addresses {

@@ -131,11 +131,11 @@ func (t *Topology) editSession(devices *deviceTable, c *SessionChange) (e sessio
 	if c.Connect && exists && (noted || !s.isEmpty()) {
 		t.switchSession(s, c.At, home)
 		if s.Clean = c.Clean; s.Clean || !noted {
-			s.set, s.Complete = 0, s.Clean && noted
+			s.clearSubscriptions(s.Clean && noted)
 		}
 	}
 	if noted && !s.Clean && t.SharesSessions(s.At, c.At) {
-		e.changeSubscriptions(devices.sessions, c)
+		e.changeSubscriptions(t, devices.sessions, c)
 	}
 	for i := range s.Left {
 		if l := &s.Left[i]; t.SharesSessions(l.Place, c.Left) {
@@ -150,23 +150,6 @@ func (t *Topology) editSession(devices *deviceTable, c *SessionChange) (e sessio
 	e.row.sessions = r.sessions.with(slot, *s)
 	e.changed = e.row != r
 	return e, true
-}
-
-func (e *sessionEdit) changeSubscriptions(index *sessionIndex, c *SessionChange) {
-	s := &e.session
-	if c.Reset {
-		s.set, s.Complete = 0, true
-	}
-	if len(c.Subscribe)+len(c.Unsubscribe) > 0 {
-		old, _ := index.findSet(s.set)
-		set, bounded := old.change(c)
-		if id, room := index.findID(set); bounded && room {
-			s.set, e.set = id, set
-		} else if e.overLimit = true; len(c.Unsubscribe) > 0 {
-			s.set = 0 // a carry must not bring back a filter that the device has dropped
-		}
-	}
-	s.Complete = s.Complete && !c.Incomplete && !e.overLimit
 }
 
 // switchSession makes to the place of a session.

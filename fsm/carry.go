@@ -43,6 +43,7 @@ type StoredSession struct {
 	Left     []LeftPlace // oldest first
 
 	set    setID
+	gap    bool // a gateway saw a subscription that it could not note, so stated ones do not complete the set
 	phase  sessionPhase
 	revert MoveID // the revert that changed the home last; a move in the forward direction has its MoveMark
 }
@@ -224,18 +225,6 @@ func (t *Tables) SessionSources(key DeviceKey, tenant Tenant, to Place) (sources
 	}
 	add(s.At)
 	return sources
-}
-
-// Subscriptions returns the noted subscriptions of a device, and whether they are all that it has.
-func (t *Tables) Subscriptions(o SessionOwner) (list []Subscription, complete bool) {
-	for range 3 { // a write between the two reads may have replaced the set
-		devices := t.rows.Load()
-		s, _ := t.Topology().findSession(devices, o.Key, o.Tenant)
-		if set, ok := devices.sessions.findSet(s.set); ok {
-			return set.expand(o), s.Complete
-		}
-	}
-	return nil, false
 }
 
 // Outcome sums up what became of the session since the last change of its device's home.

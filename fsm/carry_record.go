@@ -15,6 +15,8 @@ const (
 	sessionComplete  = 0b1000
 	sessionReverted  = 0b1_0000
 	sessionLeftShift = 5
+	sessionLeftMask  = 0b1111
+	sessionGap       = 1 << 9 // Level7
 
 	maxSessionListBytes = (1 + MaxOtherHomes) * (1 + MaxLeftPlaces) * (5*binary.MaxVarintLen64 + MaxOutdatedBytes)
 )
@@ -45,11 +47,12 @@ func (u *uvarints) nextSession() StoredSession {
 	s := StoredSession{At: u.nextPlace()}
 	flags := u.next()
 	s.Clean, s.Complete = flags&sessionClean != 0, flags&sessionComplete != 0
+	s.gap = flags&sessionGap != 0
 	s.phase, s.set = sessionPhase(flags&sessionPhaseMask), setID(u.next())
 	if flags&sessionReverted != 0 {
 		s.revert = MoveID(u.next())
 	}
-	for range min(flags>>sessionLeftShift, MaxLeftPlaces) {
+	for range min(flags>>sessionLeftShift&sessionLeftMask, MaxLeftPlaces) {
 		place, both := u.nextPlace(), uint8(u.next())
 		l := LeftPlace{place, CarryOutcome(both % (1 << outcomeBits)), RetainedOutcome(both >> outcomeBits), ""}
 		if l.Retained == RetainedFailed {
@@ -71,6 +74,9 @@ func (s *StoredSession) append(dst []byte) []byte {
 	}
 	if s.Complete {
 		flags |= sessionComplete
+	}
+	if s.gap {
+		flags |= sessionGap
 	}
 	if s.revert != 0 {
 		flags |= sessionReverted

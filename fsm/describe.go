@@ -162,7 +162,7 @@ func (c *PutSettings) describe(before, after *Topology) Change {
 	d.add("expiry.days", numberText(old.Expiry.Days), numberText(now.Expiry.Days))
 	d.add("expiry.never", boolText(old.Expiry.Never), boolText(now.Expiry.Never))
 	d.add("expiry.per_day", numberText(old.Expiry.PerDay), numberText(now.Expiry.PerDay))
-	d.add("device_topics", joinTemplates(old.DeviceTopics), joinTemplates(now.DeviceTopics))
+	d.add("device_topics", joinTemplates(old.DeviceTopics, " "), joinTemplates(now.DeviceTopics, " "))
 	d.add("other_topics.policy", old.OtherTopics.Kind, now.OtherTopics.Kind)
 	d.add("other_topics.cluster", string(old.OtherTopics.Cluster), string(now.OtherTopics.Cluster))
 	switch len(d.values) {
@@ -213,6 +213,7 @@ func (d *differ) spec(old, now *ClusterSpec) {
 	d.add("new_devices_per_second", numberText(old.NewDevicesPerSecond), numberText(now.NewDevicesPerSecond))
 	d.add("returns_per_second", numberText(old.ReturnsPerSecond), numberText(now.ReturnsPerSecond))
 	d.add("carry_sessions", boolText(old.CarrySessions), boolText(now.CarrySessions))
+	d.add("device_subscriptions", joinTemplates(old.DeviceSubscriptions, ","), joinTemplates(now.DeviceSubscriptions, ","))
 	d.add("return_home", notText(old.NoReturns), notText(now.NoReturns))
 	d.add("standby", string(old.Standby), string(now.Standby))
 	d.add("standby_after_seconds", numberText(old.StandbyAfter), numberText(now.StandbyAfter))

@@ -202,6 +202,7 @@ func (o operator) makePutCluster() Command {
 		ProxyProtocol: orZero(o, ProxyV2), ConnectsPerSecond: o.pickRate(), NodeConnectsPerSecond: o.pickRate(),
 		NotSticky: o.oneIn(4), MaxDevices: o.pickRate(), NewDevicesPerSecond: o.pickRate(),
 		ReturnsPerSecond: o.pickRate(), NoReturns: o.oneIn(2), CarrySessions: !o.oneIn(3), Sharing: orZero(o, SharingCluster, SharingNone),
+		DeviceSubscriptions: orZero(o, []SubscriptionTemplate{"to/{key}", "all/# qos=0"}),
 	}
 	if o.oneIn(4) {
 		s.Driver = pick(g, DriverEMQX4, DriverRabbitMQ, DriverVerneMQ, DriverDNS)

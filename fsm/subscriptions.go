@@ -23,6 +23,11 @@ type Subscription struct {
 	ID      uint32 `cbor:"3,keyasint,omitempty"` // subscription identifier, 0 for none
 }
 
+// optionsCancelled marks a filter of an incomplete set that the device has unsubscribed. MQTT has no such options.
+const optionsCancelled = 0xff
+
+func (s Subscription) isCancelled() bool { return s.Options == optionsCancelled }
+
 // subscriptionSet is a sorted list of subscriptions in which placeholders stand for the device, so that similar devices
 // have equal sets. An entry is options, identifier and length as uvarints, then the filter.
 type subscriptionSet string
@@ -91,4 +96,52 @@ func (s subscriptionSet) change(c *SessionChange) (_ subscriptionSet, ok bool) {
 		b = append(binary.AppendUvarint(b, uint64(len(filter))), filter...)
 	}
 	return subscriptionSet(b), len(byFilter) <= MaxSubscriptions && len(b) <= MaxSubscriptionBytes
+}
+
+// Subscriptions returns the subscriptions of a device, and whether they are all that it has. If the noted ones are
+// incomplete, those that the operator has stated for the cluster of the session complete them.
+func (t *Tables) Subscriptions(o SessionOwner) (list []Subscription, complete bool) {
+	for range 3 { // a write between the two reads may have replaced the set
+		devices, topo := t.rows.Load(), t.Topology()
+		s, _ := topo.findSession(devices, o.Key, o.Tenant)
+		set, ok := devices.sessions.findSet(s.set)
+		if !ok {
+			continue
+		}
+		list, complete = set.expand(o), s.Complete
+		if stated := topo.statedAt(s.At); !complete && !s.Clean && len(stated) > 0 {
+			list, complete = addStated(list, stated, o)
+			complete = complete && !s.gap
+		}
+		return slices.DeleteFunc(list, Subscription.isCancelled), complete
+	}
+	return nil, false
+}
+
+// clearSubscriptions empties the set. complete says whether the session is known to have no subscriptions.
+func (s *StoredSession) clearSubscriptions(complete bool) {
+	s.set, s.Complete, s.gap = 0, complete, false
+}
+
+func (e *sessionEdit) changeSubscriptions(t *Topology, index *sessionIndex, c *SessionChange) {
+	s, level7 := &e.session, t.Features >= Level7
+	if c.Reset {
+		s.clearSubscriptions(true)
+	}
+	if len(c.Subscribe)+len(c.Unsubscribe) > 0 {
+		old, _ := index.findSet(s.set)
+		change := c
+		if level7 && !s.Complete && len(c.Unsubscribe) > 0 {
+			change = markCancelled(c, old.decode(), t.statedAt(s.At))
+		}
+		set, bounded := old.change(change)
+		if id, room := index.findID(set); bounded && room {
+			s.set, e.set = id, set
+		} else if e.overLimit = true; len(c.Unsubscribe) > 0 {
+			s.set = 0 // a carry must not bring back a filter that the device has dropped
+		}
+	}
+	if c.Incomplete || e.overLimit {
+		s.Complete, s.gap = false, level7
+	}
 }

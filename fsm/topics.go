@@ -159,10 +159,10 @@ func (s *Settings) changeTopics(c *PutSettings, topo *Topology) error {
 	return nil
 }
 
-func joinTemplates(templates []TopicTemplate) string {
+func joinTemplates[T ~string](templates []T, separator string) string {
 	texts := make([]string, len(templates))
 	for i, t := range templates {
 		texts[i] = string(t)
 	}
-	return strings.Join(texts, " ")
+	return strings.Join(texts, separator)
 }

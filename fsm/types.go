@@ -81,13 +81,15 @@ type ClusterSpec struct {
 	StandbyReturn uint32      `cbor:"23,keyasint,omitempty"` // seconds with answers before the devices return; 0: DefaultStandbyReturn
 	// CarrySessions makes sessions follow their devices out of this cluster and its nodes (carry.go).
 	CarrySessions bool `cbor:"26,keyasint,omitempty"`
+	// DeviceSubscriptions are added to the noted subscriptions of a device if those are incomplete.
+	DeviceSubscriptions []SubscriptionTemplate `cbor:"27,keyasint,omitempty"`
 	// Sharing is SharingCluster or SharingNone; empty: the driver's default. See [ClusterSpec.NodesShare].
 	Sharing string `cbor:"24,keyasint,omitempty"`
 }
 
 // features returns the level that the spec belongs to.
 func (s *ClusterSpec) features() Features {
-	if s.Ring.hasTightLoad() {
+	if s.Ring.hasTightLoad() || len(s.DeviceSubscriptions) > 0 {
 		return Level7
 	}
 	if s.Channel.features() == FeaturesFourth {

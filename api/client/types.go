@@ -39,6 +39,8 @@ type ClusterSpec struct {
 	StandbyReturnSeconds uint32 `json:"standby_return_seconds,omitempty" since:"2" doc:"How long the cluster must have answered again before its devices return, 10 to 86400; 0 or left out: 300"`
 
 	CarrySessions bool `json:"carry_sessions,omitempty" since:"3" doc:"Subscriptions, queued and retained messages follow a device when it leaves this cluster or its node"`
+
+	DeviceSubscriptions []string `json:"device_subscriptions,omitempty" since:"4" doc:"Topic filters of the devices whose own subscriptions no gateway has seen in full, at most 64. {key} and {client_id} stand for the device. The QoS is 1, unless a space and qos=0 or qos=2 follow the filter"`
 }
 
 // UpstreamTLS says how the nodes of a cluster are met over TLS.

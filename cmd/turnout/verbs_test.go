@@ -133,6 +133,9 @@ func TestVerbs(t *testing.T) {
 		{"session_delete_failed", "session delete meter-3 --from west", "", map[string][]answer{
 			"DELETE /v1/devices/meter-3/stored-sessions/west": ok(client.StoredSession{Outcome: client.StoredSessionFailed, Detail: "unauthorized: the credential is not allowed to do this (403)"}),
 		}},
+		{"cluster_set_subscriptions", "cluster set shared --device-subscriptions to/{key},all/#", "", map[string][]answer{
+			"GET /v1/clusters/shared": ok(shared), "PUT /v1/clusters/shared": ok(written),
+		}},
 		{"cluster_set_returns", "cluster set shared --return-home=false --returns-per-second 50", "", map[string][]answer{
 			"GET /v1/clusters/shared": ok(shared), "PUT /v1/clusters/shared": ok(written),
 		}},

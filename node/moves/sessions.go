@@ -47,7 +47,7 @@ type losses struct {
 	tables   *fsm.Tables
 	separate map[[2]fsm.Place]bool // caches Topology.SharesSessions
 	leaving  map[fsm.ClusterID]int // devices whose session is not at their target
-	unknown  map[fsm.ClusterID]int // of these, the ones whose subscriptions were not noted
+	unknown  map[fsm.ClusterID]int // of these, the ones whose subscriptions are neither noted nor stated
 }
 
 func newLosses(tables *fsm.Tables) *losses {
@@ -70,10 +70,20 @@ func (l *losses) addDevice(d *fsm.Device, to fsm.Place) {
 		l.separate[pair] = !topo.SharesSessions(session.At, to)
 	}
 	if l.separate[pair] {
-		if l.leaving[from.ID]++; !session.Complete {
+		if l.leaving[from.ID]++; !session.Complete && !l.areStated(d.Key, from) {
 			l.unknown[from.ID]++
 		}
 	}
+}
+
+// areStated reports whether the cluster's setting completes the subscriptions of a device. The tables have no client
+// identifiers, so the key stands in for one.
+func (l *losses) areStated(key fsm.DeviceKey, from *fsm.Cluster) bool {
+	if len(from.Spec.DeviceSubscriptions) == 0 {
+		return false
+	}
+	_, complete := l.tables.Subscriptions(fsm.SessionOwner{Key: key, ClientID: string(key)})
+	return complete
 }
 
 // listWarnings says what will be lost, and how to keep it.
@@ -93,7 +103,13 @@ func (l *losses) listWarnings(topo *fsm.Topology, to *fsm.Cluster) (out []string
 			continue
 		}
 		if n := l.unknown[from.ID]; n > 0 && from.Spec.Driver != fsm.DriverEMQX && from.Spec.Driver != fsm.DriverRabbitMQ {
-			warn("%d of the devices may lose subscriptions in cluster %s: no gateway has seen all of them", n, from.Name)
+			remedy := fmt.Sprintf("\"turnout cluster set %s --device-subscriptions 'devices/{key}/cmd,...'\" states them",
+				from.Name)
+			if len(from.Spec.DeviceSubscriptions) > 0 {
+				remedy = "--device-subscriptions does not cover devices with + or # in their key, or with filters that " +
+					"could not be noted"
+			}
+			warn("%d of the devices have unknown subscriptions in cluster %s and may lose them; %s", n, from.Name, remedy)
 		}
 		for _, c := range []*fsm.Cluster{from, to} {
 			if !c.ReachesRetained() {

@@ -74,7 +74,7 @@ export async function send(method, path, { query, body, text, type, version, cre
   // Authorization and the status 401 may belong to a reverse proxy. With this header the gateway uses neither.
   head.set('Turnout-Token', sessionStorage.getItem(tokenKey) || 'none')
   if (version) head.set('If-Match', `"${version}"`)
-  head.set('Turnout-Revision', '3') // client.Revision: a field that a form leaves out is cleared
+  head.set('Turnout-Revision', '4') // client.Revision: a field that a form leaves out is cleared
   if (create) head.set('If-None-Match', '*')
   if (body !== undefined) head.set('Content-Type', 'application/json')
   if (type) head.set('Content-Type', type)

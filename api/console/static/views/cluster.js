@@ -64,6 +64,7 @@ export async function open(page, { cluster: name }) {
       ['Commands', s.channel?.kind ? `over ${s.channel.kind === 'mqtt' ? 'MQTT' : s.channel.kind === 'http' ? 'your service' : 'the management API'}, topic ${s.channel.topic}` : 'none'],
       ['Devices', count(cluster.devices, 'record') + (s.max_devices ? ` of at most ${number(s.max_devices)}` : '')],
       ['Sessions', s.carry_sessions ? 'follow devices that leave' : null],
+      ['Device subscriptions', (s.device_subscriptions || []).join(', ')],
       ['Connects', s.connects_per_second ? `at most ${number(s.connects_per_second)} a second` : null], ['Weight', number(s.weight ?? 1)], ['Standby', s.standby && h('a', { href: at`/clusters/${s.standby}` }, s.standby)],
     ]))
   }

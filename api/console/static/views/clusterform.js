@@ -27,7 +27,8 @@ export function askCluster(old, others, done) {
         cert: v.cert || undefined, key: v.key || undefined, hand_over: v.hand_over || undefined } : undefined,
       ...old ? Object.fromEntries(numbers.map(({ name }) => [name, v[name] === '' ? undefined : v[name]])) : {},
       sharing: v.sharing || undefined,
-      ...old ? { standby: v.standby || undefined, carry_sessions: v.carry_sessions } : {},
+      ...old ? { standby: v.standby || undefined, carry_sessions: v.carry_sessions,
+        device_subscriptions: v.device_subscriptions.split('\n').map(l => l.trim()).filter(Boolean) } : {},
     }
   }
   const name = v => old?.name || v.name
@@ -65,6 +66,8 @@ export function askCluster(old, others, done) {
       old ? { name: 'standby', label: 'Standby, if no node answers', type: 'select', options: [{ value: '', label: 'none' }, ...others.filter(n => n !== old.name)], value: was.standby || '' } : null,
       old ? { name: 'carry_sessions', label: 'Sessions follow devices that leave', type: 'checkbox',
         value: Boolean(was.carry_sessions), hint: 'Subscriptions, queued messages and retained messages' } : null,
+      old ? { name: 'device_subscriptions', label: 'Subscriptions of devices, if no gateway has seen them', type: 'textarea', rows: 3,
+        value: (was.device_subscriptions || []).join('\n'), hint: 'One a line: devices/{key}/cmd, or all/# qos=0' } : null,
     ].filter(Boolean),
     async check(v) {
       recognised = ''
