@@ -42,10 +42,11 @@ type StoredSession struct {
 	Complete bool        // all its subscriptions are known
 	Left     []LeftPlace // oldest first
 
-	set    setID
-	gap    bool // a gateway saw a subscription that it could not note, so stated ones do not complete the set
-	phase  sessionPhase
-	revert MoveID // the revert that changed the home last; a move in the forward direction has its MoveMark
+	set     setID
+	serials serials
+	gap     bool // a gateway saw a subscription that it could not note, so stated ones do not complete the set
+	phase   sessionPhase
+	revert  MoveID // the revert that changed the home last; a move in the forward direction has its MoveMark
 }
 
 // sessionPhase says how a session relates to the last change of its device's home.

@@ -5,15 +5,16 @@ import (
 	"testing"
 )
 
+func measureHeap() float64 {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&m)
+	return float64(m.HeapAlloc)
+}
+
 // BenchmarkSessionMemory reports how much more heap a million similar devices take when their sessions are carried.
 func BenchmarkSessionMemory(b *testing.B) {
 	const devices, batch = 1_000_000, 1000
-	measureHeap := func() float64 {
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&m)
-		return float64(m.HeapAlloc) / devices
-	}
 	connectAll := func(w *world, node NodeName) {
 		at := w.place(node)
 		for from := 0; from < devices; from += batch {
@@ -37,9 +38,9 @@ func BenchmarkSessionMemory(b *testing.B) {
 		w := carrying(b, 0, clusters...)
 		defer runtime.KeepAlive(w)
 		connectAll(w, "w1")
-		noted = measureHeap() - empty
+		noted = (measureHeap() - empty) / devices
 		connectAll(w, "e1")
-		return noted, measureHeap() - empty
+		return noted, (measureHeap() - empty) / devices
 	}
 	for b.Loop() {
 		plain, plainMoved := measure()

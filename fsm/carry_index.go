@@ -13,14 +13,15 @@ import (
 // sessionIndex holds the subscription sets of a device table, and counts that follow from its rows. The writer of the
 // table reads it without the lock.
 type sessionIndex struct {
-	mu     sync.RWMutex
-	sets   map[setID]usedSet
-	ids    map[subscriptionSet]setID
-	last   setID
-	bytes  int               // of all sets
-	sum    uint64            // of all sets, and last
-	held   map[ClusterID]int // devices that have something to fetch from a cluster
-	byMove map[moveOutcome]int
+	mu      sync.RWMutex
+	sets    map[setID]usedSet
+	ids     map[subscriptionSet]setID
+	filters map[uint64]int32 // hash of a filter → sets that have it
+	last    setID
+	bytes   int               // of all sets
+	sum     uint64            // of all sets, and last
+	held    map[ClusterID]int // devices that have something to fetch from a cluster
+	byMove  map[moveOutcome]int
 }
 
 type usedSet struct {
@@ -37,14 +38,14 @@ type moveOutcome struct {
 func newSessionIndex() *sessionIndex {
 	return &sessionIndex{
 		sets: map[setID]usedSet{}, ids: map[subscriptionSet]setID{}, held: map[ClusterID]int{},
-		byMove: map[moveOutcome]int{},
+		byMove: map[moveOutcome]int{}, filters: map[uint64]int32{},
 	}
 }
 
 func (x *sessionIndex) clone() *sessionIndex {
 	return &sessionIndex{
 		sets: maps.Clone(x.sets), ids: maps.Clone(x.ids), last: x.last, bytes: x.bytes, sum: x.sum,
-		held: maps.Clone(x.held), byMove: maps.Clone(x.byMove),
+		held: maps.Clone(x.held), byMove: maps.Clone(x.byMove), filters: maps.Clone(x.filters),
 	}
 }
 
@@ -60,13 +61,33 @@ func (x *sessionIndex) findSet(id setID) (subscriptionSet, bool) {
 }
 
 // findID returns the id that a set has, or would get from addSet. ok is false if there is no room for it.
-func (x *sessionIndex) findID(set subscriptionSet) (id setID, ok bool) {
+func (x *sessionIndex) findID(set subscriptionSet, level Features) (id setID, ok bool) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	if id, ok := x.ids[set]; ok || set == "" {
 		return id, true
 	}
-	return x.last + 1, len(x.sets) < MaxSubscriptionSets && x.bytes+len(set) <= MaxSubscriptionSetBytes
+	if level < Level7 {
+		return x.last + 1, x.hasRoom(set, 1)
+	}
+	isNew := func(s Subscription) bool { return x.filters[xxhash.Sum64String(s.Filter)] == 0 }
+	return x.last + 1, !x.isFull() || x.hasRoom(set, reserveFactor) && !slices.ContainsFunc(set.decode(), isNew)
+}
+
+func (x *sessionIndex) hasRoom(set subscriptionSet, factor int) bool {
+	return len(x.sets) < factor*MaxSubscriptionSets && x.bytes+len(set) <= factor*MaxSubscriptionSetBytes
+}
+
+// isFull reports whether the table lacks room for the largest set.
+func (x *sessionIndex) isFull() bool {
+	return len(x.sets) >= MaxSubscriptionSets || x.bytes+MaxSubscriptionBytes > MaxSubscriptionSetBytes ||
+		len(x.filters) >= maxDistinctFilters
+}
+
+func (x *sessionIndex) countFilters(set subscriptionSet, n int32) {
+	for _, sub := range set.decode() {
+		addCount(x.filters, xxhash.Sum64String(sub.Filter), n)
+	}
 }
 
 // addSet stores a set whose id is above all others. The caller then writes a row that uses it.
@@ -75,6 +96,7 @@ func (x *sessionIndex) addSet(id setID, set subscriptionSet) {
 	defer x.mu.Unlock()
 	x.sets[id], x.ids[set] = usedSet{set: set}, id
 	x.bytes += len(set)
+	x.countFilters(set, 1)
 	x.sum += hashSet(id, set)
 	x.raiseLast(id)
 }
@@ -127,10 +149,11 @@ func (x *sessionIndex) countUser(id setID, n int) {
 	delete(x.sets, id)
 	delete(x.ids, used.set)
 	x.bytes -= len(used.set)
+	x.countFilters(used.set, -1)
 	x.sum -= hashSet(id, used.set)
 }
 
-func addCount[K comparable](counts map[K]int, key K, n int) {
+func addCount[K comparable, N int | int32](counts map[K]N, key K, n N) {
 	if counts[key] += n; counts[key] == 0 {
 		delete(counts, key)
 	}
@@ -165,4 +188,12 @@ func (t *Tables) CountSubscriptionSets() (sets, bytes int) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	return len(x.sets), x.bytes
+}
+
+// SubscriptionSetsFull reports whether the table of subscription sets refuses new filters.
+func (t *Tables) SubscriptionSetsFull() bool {
+	x := t.rows.Load().sessions
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	return x.isFull()
 }

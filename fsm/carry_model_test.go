@@ -14,7 +14,7 @@ func (o operator) makeNoteSessions() Command {
 	note := &NoteSessions{}
 	for _, key := range o.pickKeys() {
 		facts := TenantFacts{Listener: orZero(o, "a", "b"), Username: orZero(o, "ana"), Rule: orZero(o, o.pickRuleName())}
-		filter := func() string { return pick(o.generator, "all/#", "to/"+string(key), "id/c1/+") }
+		filter := func() string { return pick(o.generator, "all/#", "to/"+string(key), "id/c1/+", "sn/A17/+") }
 		note.Changes = append(note.Changes, SessionChange{
 			Owner: SessionOwner{key, orZero(o, facts.Tenant(nil)), orZero(o, "c1")}, At: o.pickPlace(),
 			Connect: !o.oneIn(3), Clean: o.oneIn(6), Reset: o.oneIn(3), Incomplete: o.oneIn(6),
@@ -39,7 +39,8 @@ func listSessionStates(t *Tables) (states []sessionState) {
 	for _, d := range all(t, DeviceFilter{}, 100) {
 		r, _ := t.devices.get(d.Key)
 		for _, s := range r.sessions.decode() {
-			states = append(states, sessionState{s.At, s.Clean, s.Complete, s.Left, t.devices.sessions.sets[s.set].set})
+			set := t.devices.sessions.sets[s.set].set.withSerials(s.serials)
+			states = append(states, sessionState{s.At, s.Clean, s.Complete, s.Left, set})
 		}
 	}
 	return states
@@ -66,6 +67,10 @@ func checkSessionIndex(tb testing.TB, t *Tables) uint64 {
 			tb.Fatalf("set %d counts %d users and has %d", id, used.users, n)
 		}
 		sum += hashSet(id, x.sets[id].set)
+		fresh.countFilters(x.sets[id].set, 1)
+	}
+	if !maps.Equal(x.filters, fresh.filters) {
+		tb.Fatalf("the index counts %d filters; the sets have %d", len(x.filters), len(fresh.filters))
 	}
 	return sum
 }

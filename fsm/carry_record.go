@@ -4,8 +4,8 @@ import "encoding/binary"
 
 // sessionList holds the StoredSession of each slot of a device record. It is a string, so that rows stay comparable.
 //
-// An entry consists of uvarints: cluster, node, flags, set, the revert if the flags say so, and for each former place
-// its cluster, node, outcomes and, after a failed copy, the digests.
+// An entry consists of uvarints: cluster, node, flags, set, the revert and the serials if the flags say so, and for each
+// former place its cluster, node, outcomes and, after a failed copy, the digests.
 type sessionList string
 
 // The flags of an entry. The two lowest bits are its phase.
@@ -16,7 +16,8 @@ const (
 	sessionReverted  = 0b1_0000
 	sessionLeftShift = 5
 	sessionLeftMask  = 0b1111
-	sessionGap       = 1 << 9 // Level7
+	sessionGap       = 1 << 9 // this and the next: Level7
+	sessionSerials   = 1 << 10
 
 	maxSessionListBytes = (1 + MaxOtherHomes) * (1 + MaxLeftPlaces) * (5*binary.MaxVarintLen64 + MaxOutdatedBytes)
 )
@@ -52,6 +53,9 @@ func (u *uvarints) nextSession() StoredSession {
 	if flags&sessionReverted != 0 {
 		s.revert = MoveID(u.next())
 	}
+	if flags&sessionSerials != 0 {
+		s.serials = serials(u.nextString())
+	}
 	for range min(flags>>sessionLeftShift&sessionLeftMask, MaxLeftPlaces) {
 		place, both := u.nextPlace(), uint8(u.next())
 		l := LeftPlace{place, CarryOutcome(both % (1 << outcomeBits)), RetainedOutcome(both >> outcomeBits), ""}
@@ -75,6 +79,9 @@ func (s *StoredSession) append(dst []byte) []byte {
 	if s.Complete {
 		flags |= sessionComplete
 	}
+	if s.serials != "" {
+		flags |= sessionSerials
+	}
 	if s.gap {
 		flags |= sessionGap
 	}
@@ -84,6 +91,9 @@ func (s *StoredSession) append(dst []byte) []byte {
 	dst = binary.AppendUvarint(binary.AppendUvarint(s.At.append(dst), flags), uint64(s.set))
 	if s.revert != 0 {
 		dst = binary.AppendUvarint(dst, uint64(s.revert))
+	}
+	if s.serials != "" {
+		dst = append(binary.AppendUvarint(dst, uint64(len(s.serials))), s.serials...)
 	}
 	for _, l := range s.Left {
 		dst = binary.AppendUvarint(l.append(dst), uint64(l.Outcome)|uint64(l.Retained)<<outcomeBits)

@@ -26,9 +26,10 @@ func (p *pinned) takeSessions(r row, now *row, sets *sessionIndex) row {
 			continue
 		}
 		set, found := sets.findSet(s.set)
-		id, room := p.devices.sessions.findID(set)
+		id, room := p.devices.sessions.findID(set, p.topo.Features)
 		if s.set = id; !found || !room {
-			s.set, s.Complete = 0, false
+			s.clearSubscriptions(false)
+			s.gap = p.topo.Features >= Level7
 		} else if id > p.devices.sessions.last {
 			p.devices.sessions.addSet(id, set)
 		}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 )
 
 // setsHead announces the subscription sets of a snapshot. They follow the topology, one part each, ordered by id.
@@ -37,15 +38,22 @@ func (x *sessionIndex) readSets(b *bufio.Reader, h setsHead) error {
 			return err
 		}
 		set := subscriptionSet(part.Set)
-		canonical, bounded := set.change(&SessionChange{})
-		next, room := x.findID(set)
-		if canonical != set || !bounded || !room || next <= x.last || part.ID < next || part.ID > h.Last {
+		if !set.isWellFormed() || x.ids[set] != 0 || !x.hasRoom(set, reserveFactor) || part.ID <= x.last || part.ID > h.Last {
 			return NewError(CodeInvalid, "", "subscription set that these tables cannot hold")
 		}
 		x.addSet(part.ID, set)
 	}
 	x.raiseLast(h.Last)
 	return nil
+}
+
+// isWellFormed reports whether commands can have written a set. Serials take the order of filters with them.
+func (s subscriptionSet) isWellFormed() bool {
+	canonical, _ := s.change(&SessionChange{})
+	if strings.Contains(string(s), serialByte) {
+		canonical = s.rewriteFilters(func(filter string) string { return filter })
+	}
+	return s != "" && canonical == s && len(s) <= MaxSubscriptionBytes && len(s.decode()) <= MaxSubscriptions
 }
 
 // readSessionList reads the last field of a row.

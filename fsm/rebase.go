@@ -59,6 +59,9 @@ func (o Rebase) Copy(r io.Reader, w io.Writer) (SnapshotInfo, error) {
 	}
 	p.restoreMoves(o.Changes.moves, theirs != ours, o.Index, o.Author)
 	p.changes = o.history(p)
+	if p.topo.Features < Level7 && o.Onto.Features >= Level7 {
+		p.devices.takeSerials()
+	}
 	p.topo = o.topology(p.topo)
 	p.index = o.Index
 	if o.Sessions != nil && theirs == ours && p.topo.CarriesSessions() {

@@ -14,6 +14,11 @@ const (
 	MaxSubscriptionBytes    = 32 << 10 // of one device
 	MaxSubscriptionSets     = 100_000  // distinct ones in all
 	MaxSubscriptionSetBytes = 32 << 20 // of all distinct sets
+
+	maxDistinctFilters = 1_000_000 // in all sets
+	// From Level7 on, a full table still takes sets of filters that it has, up to reserveFactor times its bounds. A device
+	// that sends one SUBSCRIBE per filter passes through such sets.
+	reserveFactor = 2
 )
 
 // Subscription is a topic filter that a broker granted.
@@ -60,6 +65,11 @@ func replaceWord(filter, word, placeholder string) string {
 	return strings.ReplaceAll(filter, word, placeholder)
 }
 
+func appendEntry(b []byte, filter string, sub Subscription) []byte {
+	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(sub.Options)), uint64(sub.ID))
+	return append(binary.AppendUvarint(b, uint64(len(filter))), filter...)
+}
+
 func (s subscriptionSet) decode() (list []Subscription) {
 	for u := uvarints(s); u != ""; {
 		list = append(list, Subscription{Options: byte(u.next()), ID: uint32(u.next()), Filter: u.nextString()})
@@ -91,9 +101,7 @@ func (s subscriptionSet) change(c *SessionChange) (_ subscriptionSet, ok bool) {
 	}
 	var b []byte
 	for _, filter := range slices.Sorted(maps.Keys(byFilter)) {
-		sub := byFilter[filter]
-		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(sub.Options)), uint64(sub.ID))
-		b = append(binary.AppendUvarint(b, uint64(len(filter))), filter...)
+		b = appendEntry(b, filter, byFilter[filter])
 	}
 	return subscriptionSet(b), len(byFilter) <= MaxSubscriptions && len(b) <= MaxSubscriptionBytes
 }
@@ -108,7 +116,7 @@ func (t *Tables) Subscriptions(o SessionOwner) (list []Subscription, complete bo
 		if !ok {
 			continue
 		}
-		list, complete = set.expand(o), s.Complete
+		list, complete = set.withSerials(s.serials).expand(o), s.Complete
 		if stated := topo.statedAt(s.At); !complete && !s.Clean && len(stated) > 0 {
 			list, complete = addStated(list, stated, o)
 			complete = complete && !s.gap
@@ -120,7 +128,7 @@ func (t *Tables) Subscriptions(o SessionOwner) (list []Subscription, complete bo
 
 // clearSubscriptions empties the set. complete says whether the session is known to have no subscriptions.
 func (s *StoredSession) clearSubscriptions(complete bool) {
-	s.set, s.Complete, s.gap = 0, complete, false
+	s.set, s.serials, s.Complete, s.gap = 0, "", complete, false
 }
 
 func (e *sessionEdit) changeSubscriptions(t *Topology, index *sessionIndex, c *SessionChange) {
@@ -130,15 +138,20 @@ func (e *sessionEdit) changeSubscriptions(t *Topology, index *sessionIndex, c *S
 	}
 	if len(c.Subscribe)+len(c.Unsubscribe) > 0 {
 		old, _ := index.findSet(s.set)
+		old = old.withSerials(s.serials)
 		change := c
 		if level7 && !s.Complete && len(c.Unsubscribe) > 0 {
 			change = markCancelled(c, old.decode(), t.statedAt(s.At))
 		}
 		set, bounded := old.change(change)
-		if id, room := index.findID(set); bounded && room {
-			s.set, e.set = id, set
+		var own serials
+		if level7 {
+			set, own = set.takeSerials()
+		}
+		if id, room := index.findID(set, t.Features); bounded && room {
+			s.set, s.serials, e.set = id, own, set
 		} else if e.overLimit = true; len(c.Unsubscribe) > 0 {
-			s.set = 0 // a carry must not bring back a filter that the device has dropped
+			s.clearSubscriptions(false) // a carry must not bring back a filter that the device has dropped
 		}
 	}
 	if c.Incomplete || e.overLimit {

@@ -182,6 +182,8 @@ func (n *Node) openListeners(ctx context.Context) (context.Context, error) {
 		SetAlarm: n.alarmSetter(peer.AlarmStandby),
 	}
 	n.wg.Go(func() { n.peer.RunWhileLeader(duties, standby.Lead) })
+	sets := &duty.Sets{Tables: n.tables, SetAlarm: n.alarmSetter(peer.AlarmSubscriptionSets)}
+	n.wg.Go(func() { n.peer.RunWhileLeader(duties, sets.Lead) })
 	n.wg.Go(func() { n.peer.RunWhileLeader(duties, n.moves.Lead) })
 	n.wg.Go(func() {
 		n.peer.RunWhileLeader(duties, func(ctx context.Context) {

@@ -463,6 +463,13 @@ groups:
           summary: "A broker cluster does not answer, and its standby has the devices"
           description: "They have new sessions there. GET /v1/status of {{ $labels.instance }} names the cluster."
           runbook: docs/alerts.md#turnoutstandby
+      - alert: TurnoutSubscriptionSets
+        expr: turnout_alarm{alarm="subscription_sets"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "The table of subscription sets is full"
+          description: "Devices with new topic filters would lose them in a move."
+          runbook: docs/alerts.md#turnoutsubscriptionsets
       - alert: TurnoutApplicationLeg
         expr: turnout_alarm{alarm="application_leg"} == 1
         for: 1m

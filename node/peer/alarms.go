@@ -51,10 +51,11 @@ const (
 	AlarmApplicationLeg = "application_leg" // an application on this gateway misses a cluster or a node
 
 	// Only the leader raises these.
-	AlarmApplicationAway = "application_away" // a cluster lacks the subscriptions of an absent application
-	AlarmClusterDown     = "cluster_down"     // no gateway can use any node of a cluster
-	AlarmClusterRefusing = "cluster_refusing" // a cluster refuses most of its known devices
-	AlarmSessionsLost    = "sessions_lost"    // a cluster lost most of its sessions without an order
+	AlarmApplicationAway  = "application_away"  // a cluster lacks the subscriptions of an absent application
+	AlarmClusterDown      = "cluster_down"      // no gateway can use any node of a cluster
+	AlarmClusterRefusing  = "cluster_refusing"  // a cluster refuses most of its known devices
+	AlarmSubscriptionSets = "subscription_sets" // the table of subscription sets takes no new filters
+	AlarmSessionsLost     = "sessions_lost"     // a cluster lost most of its sessions without an order
 )
 
 // SetAlarm puts an alarm of another part on, or changes its text; an empty text takes it off.

@@ -38,9 +38,10 @@ var remedies = map[string]string{
 
 	AlarmRegistry: "Check that the registry runs, and that this gateway has registry.secret_file and may reach its address.",
 
-	AlarmClusterDown:     "Start the brokers or repair the network to them; turnout cluster show has the causes.",
-	AlarmClusterRefusing: "Check the brokers' authentication and limits; turnout refusal list has their answers.",
-	AlarmSessionsLost:    "Check whether the brokers restarted, then the load balancer and the devices' network.",
+	AlarmClusterDown:      "Start the brokers or repair the network to them; turnout cluster show has the causes.",
+	AlarmClusterRefusing:  "Check the brokers' authentication and limits; turnout refusal list has their answers.",
+	AlarmSubscriptionSets: "Remove the records of devices that are gone or that subscribe to ever new filters.",
+	AlarmSessionsLost:     "Check whether the brokers restarted, then the load balancer and the devices' network.",
 }
 
 // Remedy says in one sentence what to do about an alarm. It is empty for an alarm of a later release.
