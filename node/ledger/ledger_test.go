@@ -115,16 +115,19 @@ func TestLostFiltersMakeTheSetIncomplete(t *testing.T) {
 
 func TestSubscriptionsComeFromBrokerAndNotes(t *testing.T) {
 	type list = []fsm.Subscription
-	noted, listed := list{{Filter: "a", ID: 7}, {Filter: "b"}}, list{{Filter: "a", Options: 1}, {Filter: "c"}}
+	noted, listed := list{{Filter: "a", ID: 7}, {Filter: "b.1"}}, list{{Filter: "a", Options: 1}, {Filter: "c"}}
 	for name, c := range map[string]struct {
 		api                  *driver.Subscribed
 		incomplete, complete bool
 		want                 list
 	}{
-		"no API":            {nil, false, true, noted},
-		"no API, gaps":      {nil, true, false, noted},
-		"inexact API":       {&driver.Subscribed{List: listed}, false, true, noted},
-		"inexact API, gaps": {&driver.Subscribed{List: listed}, true, true, list{noted[0], noted[1], listed[1]}},
+		"no API":              {nil, false, true, noted},
+		"no API, gaps":        {nil, true, false, noted},
+		"inexact API":         {&driver.Subscribed{List: listed}, false, true, noted},
+		"inexact API, gaps":   {&driver.Subscribed{List: listed}, true, false, list{noted[0], noted[1], listed[1]}},
+		"inexact API, a dot":  {&driver.Subscribed{List: list{{Filter: "b/1"}}}, true, false, noted},
+		"empty session":       {&driver.Subscribed{Exact: true}, false, false, nil},
+		"empty session, gaps": {&driver.Subscribed{Exact: true}, true, false, nil},
 		"exact API": {
 			&driver.Subscribed{List: listed, Exact: true}, true, true, list{{Filter: "a", Options: 1, ID: 7}, listed[1]},
 		},

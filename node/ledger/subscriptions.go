@@ -3,6 +3,7 @@ package ledger
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -27,7 +28,8 @@ type finder struct {
 func newFinder(o Options) *finder { return &finder{o: o, slots: make(chan struct{}, maxAPICalls)} }
 
 // findSubscriptions asks the old broker, which also knows subscriptions that never passed a gateway. The noted ones
-// fill in what its API leaves out.
+// fill in what its API leaves out. An inexact list helps a device that never subscribes again, but does not make the
+// result complete.
 func (f *finder) findSubscriptions(ctx context.Context, o fsm.SessionOwner, to fsm.Place) ([]fsm.Subscription, bool) {
 	noted, complete := f.o.Tables.Subscriptions(o)
 	s, sources := f.o.Tables.StoredSession(o.Key, o.Tenant), f.o.Tables.SessionSources(o.Key, o.Tenant, to)
@@ -46,10 +48,14 @@ func (f *finder) findSubscriptions(ctx context.Context, o fsm.SessionOwner, to f
 	all := true
 	for _, source := range slices.Backward(sources) {
 		listed := f.askBroker(ctx, source.Cluster, o.ClientID, complete)
-		if listed == nil {
-			all = false
-		} else if listed.Exact || !complete {
-			noted = mergeSubscriptions(noted, listed, listed.Exact && len(sources) == 1 && source == s.At)
+		// The carry's own CONNECT creates an empty session where there was none, so an empty list proves nothing.
+		all = all && listed != nil && listed.Exact && len(listed.List) > 0
+		if listed != nil && (listed.Exact || !complete) {
+			replace := listed.Exact && len(sources) == 1 && source == s.At
+			if replace && len(listed.List) == 0 && len(noted) > 0 {
+				complete = false // the broker has lost the session that the device remembers
+			}
+			noted = mergeSubscriptions(noted, listed, replace)
 		}
 	}
 	return noted, complete || all
@@ -94,7 +100,9 @@ func mergeSubscriptions(noted []fsm.Subscription, listed *driver.Subscribed, rep
 		all = slices.Clip(noted)
 	}
 	for _, sub := range listed.List {
-		i := slices.IndexFunc(noted, func(n fsm.Subscription) bool { return n.Filter == sub.Filter })
+		i := slices.IndexFunc(noted, func(n fsm.Subscription) bool {
+			return n.Filter == sub.Filter || !listed.Exact && dotsToSlashes(n.Filter) == dotsToSlashes(sub.Filter)
+		})
 		if i >= 0 {
 			sub.ID = noted[i].ID
 		}
@@ -104,3 +112,5 @@ func mergeSubscriptions(noted []fsm.Subscription, listed *driver.Subscribed, rep
 	}
 	return all
 }
+
+func dotsToSlashes(filter string) string { return strings.ReplaceAll(filter, ".", "/") }

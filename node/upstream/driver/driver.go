@@ -1,8 +1,8 @@
 // Package driver says what Turnout can ask of a broker product, and has the tools that all drivers share.
 //
 // A [Driver] lists the nodes of a cluster. It declares what else it can do by implementing [Publisher],
-// [ClientLookup], [ClientLister] or [SessionDeleter]. It connects only through the [Guard]. Its errors
-// are of type [*Error] and never contain a broker's text, a credential or a payload.
+// [ClientLookup], [ClientLister], [MountpointReader] or [SessionDeleter]. It connects only through the [Guard]. Its
+// errors are of type [*Error] and never contain a broker's text, a credential or a payload.
 package driver
 
 import (

@@ -9,13 +9,27 @@ import (
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 )
 
-// ListSubscriptions implements driver.SubscriptionLister.
+// ListSubscriptions implements driver.SubscriptionLister. EMQX lists filters with the client's mountpoint, so the list
+// is of no use unless that is known.
 func (d restAPI) ListSubscriptions(ctx context.Context, clientID string) (*driver.Subscribed, error) {
 	body, found, err := d.requestClient(ctx, http.MethodGet, clientID, "/subscriptions")
 	if !found {
 		return nil, err
 	}
-	return parseSubscriptions(body)
+	listed, err := parseSubscriptions(body)
+	if err != nil || len(listed.List) == 0 {
+		return listed, err
+	}
+	mountpoint, err := d.ClientMountpoint(ctx, clientID)
+	if err != nil {
+		return nil, err
+	}
+	for i, s := range listed.List {
+		if listed.List[i].Filter, found = unmountFilter(s.Filter, mountpoint); !found {
+			return nil, nil
+		}
+	}
+	return listed, nil
 }
 
 func parseSubscriptions(body []byte) (*driver.Subscribed, error) {
