@@ -154,7 +154,9 @@ func (s *Service) publishCommand(
 	}
 	defer done()
 	target := s.chooseTarget(to, found, at)
-	d := s.o.Channels.Publish(ctx, target, convertCommand(cmd))
+	converted := convertCommand(cmd)
+	converted.ReplyPlaces = func() []fsm.Place { return s.listReplyPlaces(target, found) }
+	d := s.o.Channels.Publish(ctx, target, converted)
 	if target.Parts.ClientID == "" && target.Cluster.Spec.Channel.Kind == fsm.ChannelEMQX {
 		d.Result = channel.WithoutProof(d.Result)
 	}

@@ -35,6 +35,9 @@ type Command struct {
 	QoS           *uint8  // 0 or 1, nil for the channel's
 	ExpirySeconds *uint32 // nil for the channel's
 	WantsReply    bool    // see Delivery.Reply
+	// ReplyPlaces returns where the device may answer, the most likely place first. It is called again while the
+	// command waits. If it is nil, only the target counts, and the wait ends with the connection to it.
+	ReplyPlaces func() []fsm.Place
 }
 
 const (

@@ -127,6 +127,9 @@ type publishAPI struct {
 func newPublishAPI(t *testing.T, h http.HandlerFunc) *publishAPI {
 	p := &publishAPI{h: h}
 	p.url = fake(t, func(w http.ResponseWriter, r *http.Request) {
+		if answerListeners(w, r, "") {
+			return
+		}
 		p.calls.Add(1)
 		p.mu.Lock()
 		h := p.h

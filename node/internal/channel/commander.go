@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -47,6 +48,11 @@ type Commander struct {
 	windows  windows
 	avoided  avoidedServers
 
+	mountpoints mountpoints
+	records     recordWatch
+	echoes      echoes
+	lastReply   atomic.Uint64 // number of the last PendingReply
+
 	ownNodeWait time.Duration
 
 	recent *recentCommands // of Send
@@ -66,7 +72,7 @@ func New(o Options) *Commander {
 	return &Commander{
 		o: o, http: driver.NewHTTPClient(o.Guard), mqtt: newMQTTPool(o), recent: newRecentCommands(o.Now),
 		slots: make(chan struct{}, maxInFlight), ctx: ctx, cancel: cancel, drivers: drivers.Builtin(),
-		ownNodeWait: ownNodeWait,
+		ownNodeWait: ownNodeWait, echoes: echoes{tables: o.Tables},
 	}
 }
 
@@ -115,6 +121,7 @@ func (c *Commander) closeUnused() {
 		c.mqtt.sweep(topo)
 		c.services.sweep(topo)
 		c.windows.sweep(topo)
+		c.mountpoints.sweep(topo)
 		for name := range known {
 			if topo.Cluster(name) == nil {
 				delete(known, name)

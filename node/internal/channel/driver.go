@@ -56,8 +56,17 @@ func (c *Commander) publishWithSpec(ctx context.Context, s fsm.ClusterSpec, t Ta
 	if !ok {
 		return driver.Reject("this gateway cannot publish through this kind of channel")
 	}
+	var mountpoint string
+	var missing bool
+	if api, ok := publisher.(driver.MountpointReader); ok {
+		mountpoint, missing = c.findMountpoint(ctx, api, t)
+	}
+	m.Topic = mountTopic(m.Topic, mountpoint) // not the response topic: the broker mounts what the device publishes
 	r, clients := publisher.Publish(ctx, m)
-	return resultForDevice(ctx, clients, t, m.Topic, r)
+	if r = resultForDevice(ctx, clients, t, m.Topic, r); missing && r.Outcome != driver.Rejected {
+		r.Detail = detailUnmounted + r.Detail
+	}
+	return r
 }
 
 // findOwnURL returns the management URL of the node that the device is connected to, if that is worth a try.

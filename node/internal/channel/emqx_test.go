@@ -151,7 +151,7 @@ func TestPublishEMQXOutcomes(t *testing.T) {
 		})
 	}
 	entered := make(chan struct{})
-	hanging := fake(t, func(http.ResponseWriter, *http.Request) { close(entered); <-hang })
+	hanging := newPublishAPI(t, func(http.ResponseWriter, *http.Request) { close(entered); <-hang }).url
 	t.Run("ends while the broker hangs", func(t *testing.T) {
 		x := target(fsm.ChannelEMQX, hanging)
 		done := make(chan driver.Result, 1)

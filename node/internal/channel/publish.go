@@ -84,7 +84,7 @@ func (c *Commander) publishInWindow(ctx context.Context, t Target, cmd Command) 
 	defer cancel()
 	home := t.Node
 	for _, t.Node = range listNodesToTry(t, m) {
-		if d = c.publishAtNode(ctx, t, m); !isUnreachable(d.Result) || ctx.Err() != nil {
+		if d = c.publishAtNode(ctx, t, m, cmd.ReplyPlaces); !isUnreachable(d.Result) || ctx.Err() != nil {
 			break
 		}
 	}
@@ -124,10 +124,10 @@ func listNodesToTry(t Target, m driver.Message) []fsm.Node {
 func isRunning(n fsm.Node) bool { return n.State == fsm.NodeUp || n.State == fsm.NodeEvacuating }
 
 // publishAtNode subscribes to the reply, if one is wanted, and then publishes.
-func (c *Commander) publishAtNode(ctx context.Context, t Target, m driver.Message) Delivery {
+func (c *Commander) publishAtNode(ctx context.Context, t Target, m driver.Message, places func() []fsm.Place) Delivery {
 	d := Delivery{Node: t.Node}
 	if m.ResponseTopic != "" {
-		if d.Reply, d.Result = c.expectReply(ctx, t, m); d.Reply == nil {
+		if d.Reply, d.Result = c.expectReply(ctx, t, m, places); d.Reply == nil {
 			return d
 		}
 	}
