@@ -11,6 +11,7 @@ FUZZTIME ?= 20s
 BENCH    ?= .
 COMPARE  ?= full
 CHAOSTIME ?= 2h
+JUDGETIME ?= 2h
 HELM_VERSION = v4.3.2
 HELM = build/helm-$(HELM_VERSION)
 # Released commits from which test/integration/upgrading upgrades.
@@ -172,9 +173,15 @@ fuzz: ## every fuzz target for FUZZTIME each
 bench: ## every benchmark; BENCH=regexp chooses
 	$(call in-modules,$(MODULES),$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...)
 
-.PHONY: one-broker
-one-broker: build ## seeded histories at one Mosquitto and through three gateways: JUDGEFLAGS="-seeds 200" (docs/reference/one-broker.md)
-	$(GO) test $(APART) -tags onebroker -count=1 -timeout 0 -parallel 4 -v -run '^TestOneBroker$$' ./test/onebroker $(JUDGEFLAGS)
+.PHONY: one-broker one-broker-long
+JUDGE = $(GO) test $(APART) -tags onebroker -count=1 -timeout 0 -v -run '^TestOneBroker$$' ./test/onebroker
+
+one-broker: build ## seeded histories at one Mosquitto and through three gateways: JUDGEFLAGS="-seeds 1-200" (docs/reference/one-broker.md)
+	$(JUDGE) $(JUDGEFLAGS)
+
+one-broker-long: build ## the same with new seeds for hours, JUDGETIME=2h; failing histories are shrunk into build/one-broker
+	mkdir -p build/one-broker
+	$(JUDGE) -seeds $$(date +%s) -duration $(JUDGETIME) -shrink 60 -keep '$(CURDIR)/build/one-broker' $(JUDGEFLAGS)
 
 compare: build ## the table of docs/reference/benchmarks.md, beside HAProxy: about 40 minutes; COMPARE=quick about 6
 	$(GO) run $(APART) ./test/compare -quick=$(if $(filter quick,$(COMPARE)),true,false)

@@ -5,130 +5,182 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
+	"time"
 )
-
-// Record is what the clients of one side saw, and what the operator was told.
-type Record struct {
-	Sent     map[string]Sent       // by payload, which is unique
-	Received map[string][]Received // by client, in the order of arrival
-	Retained map[string]string     // by topic: the payload that a new subscription of its device finds at the end
-	Amnesia  map[string][]int      // by client: the rounds in which it got Session Present 0 after its first connection
-	Dropped  map[string][]int      // by client: the rounds in which its connection ended against its will
-	Warnings []Notice              // of steps that the operator took all the same
-	Alarms   []Notice
-}
-
-func newRecord() *Record {
-	return &Record{
-		Sent: map[string]Sent{}, Received: map[string][]Received{}, Retained: map[string]string{},
-		Amnesia: map[string][]int{}, Dropped: map[string][]int{},
-	}
-}
-
-// Sent is a message as its publisher saw it.
-type Sent struct {
-	Topic        string
-	Round        int
-	Number       int // grows within a topic, which has one publisher
-	Acknowledged bool
-	Probe        bool // it was sent after all steps had ended
-}
-
-// Received is a message as a subscriber saw it.
-type Received struct {
-	Topic, Payload string
-	Round          int
-	Retained       bool
-}
-
-// Notice is a text that the operator saw.
-type Notice struct {
-	Round int
-	Text  string
-}
 
 // Kind says how Turnout differed from the plain broker.
 type Kind string
 
 // The kinds of differences.
 const (
-	Lost          Kind = "lost"
+	Lost          Kind = "lost" // a listening client has not got it in time
 	Extra         Kind = "extra"
+	FalseWill     Kind = "false will"
 	Reordered     Kind = "reordered"
 	Repeated      Kind = "repeated" // only probes count: QoS 1 may repeat a message, but that must end
 	WrongRetained Kind = "wrong retained value"
 	NoSession     Kind = "Session Present 0"
+	FalseSession  Kind = "Session Present 1"
+	NoReply       Kind = "reply not shown"
 )
 
 // Difference is one thing by which a client could tell Turnout from the plain broker.
 type Difference struct {
 	Kind           Kind
 	Client         string
-	Topic, Payload string
+	Topic, Payload string   // of the message
+	Found          []string // for WrongRetained: what the client got
 	Round          int
 	Excuse         string // empty: there is none
+
+	connection *Connection // for NoSession and FalseWill
 }
 
 func (d Difference) String() string {
-	return fmt.Sprintf("round %d: %s: %s %s %q", d.Round, d.Client, d.Kind, d.Topic, d.Payload)
+	text := fmt.Sprintf("round %d: %s: %s", d.Round, d.Client, d.Kind)
+	if d.Kind == WrongRetained {
+		return fmt.Sprintf("%s on %s: %q", text, d.Topic, d.Found)
+	}
+	return strings.TrimSpace(text + " " + d.Payload)
+}
+
+// Scope says which messages must have arrived.
+type Scope struct {
+	Before time.Time       // those that were sent earlier
+	Absent map[string]bool // but not for these clients, whose messages may still wait
+	Round  int             // the current one
 }
 
 // Compare returns the differences between the two sides, each with its excuse if it has one.
-func Compare(h *History, plain, turnout *Record) (all []Difference) {
+func Compare(h *History, plain, turnout *Record, scope Scope) (all []Difference) {
+	audiences := map[string][]string{}
 	for _, c := range h.Clients {
-		all = append(all, listMissing(Lost, c.ID, plain, turnout)...)
-		all = append(all, listMissing(Extra, c.ID, turnout, plain)...)
-		all = append(all, checkSequence(c.ID, turnout)...)
-		for _, round := range turnout.Amnesia[c.ID] {
-			if !c.Clean && !slices.Contains(plain.Amnesia[c.ID], round) {
-				all = append(all, Difference{Kind: NoSession, Client: c.ID, Round: round})
-			}
+		name := c.ID
+		if c.isInPool() {
+			name = pool
 		}
-		if topic := configTopic(c.ID); plain.Retained[topic] != turnout.Retained[topic] {
-			all = append(all, Difference{WrongRetained, c.ID, topic, turnout.Retained[topic], len(h.Rounds), ""})
+		audiences[name] = append(audiences[name], c.ID)
+		all = append(all, checkSequence(c, turnout)...)
+		all = append(all, checkSessions(c.ID, turnout)...)
+	}
+	audiences[guest] = []string{guest}
+	for name, members := range audiences {
+		if !slices.ContainsFunc(members, func(id string) bool { return scope.Absent[id] }) {
+			all = append(all, compareArrivals(name, members, plain, turnout, scope)...)
 		}
+	}
+	all = append(all, compareFound(plain, turnout, scope.Round)...)
+	for _, command := range turnout.Unanswered {
+		all = append(all, Difference{Kind: NoReply, Client: "operator", Payload: command, Round: turnout.Sent[command].Round})
 	}
 	for i := range all {
 		all[i].Excuse = findExcuse(h, turnout, &all[i])
 	}
-	slices.SortStableFunc(all, func(a, b Difference) int { return cmp.Compare(a.Round, b.Round) })
+	slices.SortFunc(all, func(a, b Difference) int {
+		return cmp.Or(cmp.Compare(a.Round, b.Round), cmp.Compare(a.String(), b.String()))
+	})
 	return all
 }
 
-// listMissing returns the messages that a client got on one side and not on the other.
-func listMissing(kind Kind, client string, has, lacks *Record) []Difference {
-	missing := map[string]Difference{}
-	for _, m := range has.Received[client] {
-		if _, twice := missing[m.Payload]; !twice {
-			round := m.Round // of a will
-			if sent, ok := has.Sent[m.Payload]; ok {
-				round = sent.Round
+// arrivals counts the copies of a message.
+type arrivals struct{ live, retained int }
+
+// countArrivals leaves out wills that were not due. checkSequence reports those.
+func countArrivals(r *Record, clients []string) map[string]arrivals {
+	counts := map[string]arrivals{}
+	for _, client := range clients {
+		for _, m := range r.Received[client] {
+			name := m.Payload
+			if c := r.findWill(m.Topic, m.Payload); c != nil {
+				name = c.Death
 			}
-			missing[m.Payload] = Difference{Kind: kind, Client: client, Topic: m.Topic, Payload: m.Payload, Round: round}
+			count := counts[name]
+			if m.Retained {
+				count.retained++
+			} else {
+				count.live++
+			}
+			counts[name] = count
 		}
 	}
-	for _, m := range lacks.Received[client] {
-		delete(missing, m.Payload)
-	}
-	return slices.SortedFunc(maps.Values(missing), func(a, b Difference) int { return cmp.Compare(a.Payload, b.Payload) })
+	return counts
 }
 
-// checkSequence finds messages that a later one of their topic has overtaken (MQTT 5, 4.6), and repeated probes.
-func checkSequence(client string, r *Record) (found []Difference) {
-	seen, latest := map[string]bool{}, map[string]int{}
-	for _, m := range r.Received[client] {
-		sent, ok := r.Sent[m.Payload]
-		d := Difference{Client: client, Topic: m.Topic, Payload: m.Payload, Round: sent.Round}
+func compareArrivals(name string, members []string, plain, turnout *Record, scope Scope) (found []Difference) {
+	wanted, arrived := countArrivals(plain, members), countArrivals(turnout, members)
+	for payload, sent := range turnout.Sent {
+		want, got, none := wanted[payload], arrived[payload], arrivals{}
+		d := Difference{Client: name, Topic: sent.Topic, Payload: payload, Round: sent.Round}
 		switch {
-		case !ok || m.Retained:
-			continue
-		case seen[m.Payload] && sent.Probe:
+		case !sent.At.Before(scope.Before):
+		case sent.Do == PublishQoS0 && (name == pool || want == none): // a broker may keep it for an absent client, or not
+		case want.live > 0 && got == none:
+			d.Kind = Lost
+		case want.retained > 0 && got == none && !turnout.isReplaced(sent, func(*Sent) bool { return true }):
+			d.Kind = WrongRetained
+		case want == none && got.live > 0 && sent.Do != Retain, name == guest && got != none:
+			d.Kind = Extra
+		case sent.Probe && got.live > want.live:
 			d.Kind = Repeated
-		case !seen[m.Payload] && sent.Number < latest[m.Topic]:
-			d.Kind = Reordered
 		}
-		if seen[m.Payload], latest[m.Topic] = true, max(latest[m.Topic], sent.Number); d.Kind != "" {
+		if d.Kind != "" {
 			found = append(found, d)
+		}
+	}
+	return found
+}
+
+// checkSequence finds messages that a later one of their stream has overtaken (MQTT 5, 4.6), outdated retained values,
+// and wills of devices that have not died.
+func checkSequence(c Client, r *Record) (found []Difference) {
+	seen, latest := map[string]bool{}, map[string]int{}
+	for _, m := range r.Received[c.ID] {
+		d := Difference{Client: c.ID, Topic: m.Topic, Payload: m.Payload, Round: m.Round}
+		if will := r.findWill(m.Topic, m.Payload); will != nil && will.Ending != Died && !seen[m.Payload] {
+			d.Kind, d.connection = FalseWill, will
+		}
+		if sent := r.Sent[m.Payload]; sent != nil {
+			overtaken := sent.Number < latest[sent.Stream]
+			// A lasting session may have queued the value when it was still the current one.
+			outdated := overtaken || c.Session != Lasting && m.Retained &&
+				r.isReplaced(sent, func(later *Sent) bool { return later.Acknowledged && later.Round < m.Round })
+			if m.Retained && !m.Duplicate && outdated {
+				d.Kind, d.Found = WrongRetained, []string{m.Payload}
+			} else if !m.Retained && overtaken && !seen[m.Payload] {
+				d.Kind = Reordered
+			}
+			if !m.Retained || !c.Application && c.Subscribes != Always { // a new SUBSCRIBE may overtake the queue
+				latest[sent.Stream] = max(latest[sent.Stream], sent.Number)
+			}
+		}
+		if seen[m.Payload] = true; d.Kind != "" {
+			found = append(found, d)
+		}
+	}
+	return found
+}
+
+func checkSessions(client string, r *Record) (found []Difference) {
+	for _, c := range r.Connections[client] {
+		switch {
+		case c.Accepted && c.MustResume && !c.Present:
+			found = append(found, Difference{Kind: NoSession, Client: client, Round: c.Round, connection: c})
+		case c.Accepted && c.MustNotResume && c.Present:
+			found = append(found, Difference{Kind: FalseSession, Client: client, Round: c.Round, connection: c})
+		}
+	}
+	return found
+}
+
+func compareFound(plain, turnout *Record, round int) (found []Difference) {
+	for client, got := range turnout.Found {
+		topics := maps.Clone(got)
+		maps.Copy(topics, plain.Found[client])
+		for topic := range topics {
+			if !slices.Equal(got[topic], plain.Found[client][topic]) {
+				found = append(found, Difference{Kind: WrongRetained, Client: client, Topic: topic, Found: got[topic], Round: round})
+			}
 		}
 	}
 	return found

@@ -3,47 +3,77 @@ package onebroker
 import (
 	"slices"
 	"strings"
+	"time"
 )
 
+// orderedOutage is how long an old broker may be down before a carry lets newer messages go first.
+const orderedOutage = 9 * time.Second
+
 // excuses are the only reasons for which Turnout may differ from one broker. In each of them, somebody was told.
+// docs/reference/one-broker.md has the same table.
 var excuses = []struct {
-	name    string
-	applies func(h *History, turnout *Record, d *Difference) bool
+	told, covers string
+	applies      func(evidence) bool
 }{
-	{"the publisher got no acknowledgement", func(_ *History, r *Record, d *Difference) bool {
-		if d.Kind == WrongRetained { // only the last message to a topic decides
-			var last Sent
-			for _, s := range r.Sent {
-				if s.Topic == d.Topic && s.Number > last.Number {
-					last = s
-				}
-			}
-			return last.Number > 0 && !last.Acknowledged
-		}
-		sent, ok := r.Sent[d.Payload]
-		return ok && !sent.Acknowledged && !sent.Probe
-	}},
-	{"the client has no session, and saw its connection end", func(h *History, r *Record, d *Difference) bool {
-		i := slices.IndexFunc(h.Clients, func(c Client) bool { return c.ID == d.Client })
-		return d.Kind == Lost && h.Clients[i].Clean && slices.Contains(r.Dropped[d.Client], d.Round)
-	}},
-	{"the will is of a device that saw its connection end", func(h *History, r *Record, d *Difference) bool {
-		return d.Kind == Extra && slices.ContainsFunc(h.Clients, func(c Client) bool {
-			return d.Topic == willTopic(c.ID) && slices.ContainsFunc(r.Dropped[c.ID], func(round int) bool { return round <= d.Round })
-		})
-	}},
-	{"the operator was warned before a step", func(_ *History, r *Record, d *Difference) bool {
-		return slices.ContainsFunc(r.Warnings, func(n Notice) bool { return n.Round <= d.Round })
-	}},
-	{"an alarm names the client", func(_ *History, r *Record, d *Difference) bool {
-		return slices.ContainsFunc(r.Alarms, func(n Notice) bool { return n.Round >= d.Round && strings.Contains(n.Text, d.Client) })
-	}},
+	{
+		"the publisher gets no acknowledgement",
+		"that message, and the retained value that it would replace. With QoS 0, only during a fault or a reconnect",
+		evidence.isUnacknowledged,
+	},
+	{
+		"the client sees its connection break",
+		"its will, if it gave up or there was a fault. Without a lasting session, also the messages until it is back",
+		evidence.sawBreak,
+	},
+	{
+		"the operator sees a gateway or broker stop",
+		"the will of a device whose DISCONNECT was on its way there",
+		evidence.racedWithStop,
+	},
+	{
+		"the operator sees a broker stay down for over 10 s",
+		"the order of the messages that wait there",
+		evidence.waitedForLongOutage,
+	},
+	{
+		"the operator sees a broker restart empty",
+		"the sessions, messages and retained values that were there, and later messages until their client subscribes again",
+		evidence.wasHeldByEmptiedBroker,
+	},
+	{
+		"a dry run warns of unknown subscriptions",
+		"Session Present 0 once for each device, and the messages until it subscribes again",
+		evidence.hadUnknownSubscriptions,
+	},
+	{
+		"a move reports retained messages that it may not read",
+		"what devices find retained. Applications still find the current value",
+		evidence.wasLeftBehind,
+	},
+	{
+		"the alarm `application_order` names the application",
+		"the order in which it gets the messages of a device that changed brokers",
+		evidence.hasOrderAlarm,
+	},
+}
+
+// evidence is a difference with all that is known about it.
+type evidence struct {
+	*Difference
+	history *History
+	record  *Record
+	client  Client
+	sent    *Sent // nil unless it is about one message
 }
 
 func findExcuse(h *History, turnout *Record, d *Difference) string {
-	for _, e := range excuses {
-		if e.applies(h, turnout, d) {
-			return e.name
+	e := evidence{d, h, turnout, h.findClient(d.Client), turnout.Sent[d.Payload]}
+	if h.Heeds && d.Kind == Lost && e.sent.Acknowledged {
+		return ""
+	}
+	for _, excuse := range excuses {
+		if excuse.applies(e) {
+			return excuse.told
 		}
 	}
 	return ""
@@ -52,4 +82,167 @@ func findExcuse(h *History, turnout *Record, d *Difference) string {
 // ListUnexcused returns the differences that fail a run.
 func ListUnexcused(all []Difference) []Difference {
 	return slices.DeleteFunc(slices.Clone(all), func(d Difference) bool { return d.Excuse != "" })
+}
+
+func (e evidence) hasOutage(meets func(*Outage) bool) bool {
+	return slices.ContainsFunc(e.record.Outages, meets)
+}
+
+func (e evidence) hadFaultIn(first, last int) bool {
+	return e.hasOutage(func(o *Outage) bool { return first <= o.Round && o.Round <= last })
+}
+
+// findNotice returns the earliest notice that has all words, or nil.
+func (e evidence) findNotice(source Source, words ...string) *Notice {
+	for _, n := range e.record.Notices {
+		if n.Source == source && !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(n.Text, w) }) {
+			return &n
+		}
+	}
+	return nil
+}
+
+// findConnection returns a client's first connection that meets a condition, or nil.
+func (e evidence) findConnection(client string, meets func(*Connection) bool) *Connection {
+	all := e.record.Connections[client]
+	if i := slices.IndexFunc(all, meets); i >= 0 {
+		return all[i]
+	}
+	return nil
+}
+
+func (e evidence) isUnacknowledged() bool {
+	switch {
+	case e.Kind == WrongRetained:
+		return e.mayBeRetained()
+	case e.sent == nil || e.sent.Acknowledged || e.sent.Probe || e.sent.Do == Die || e.Kind == NoReply:
+		return false
+	case e.sent.Do == PublishQoS0:
+		round := e.sent.Round
+		return e.hadFaultIn(round, round) || e.record.wasInterrupted(e.Client, round) || e.record.wasInterrupted(e.sent.From, round)
+	}
+	return !e.sent.Answered.IsZero()
+}
+
+// mayBeRetained reports whether the client found what an unacknowledged write, or its failure, would leave.
+func (e evidence) mayBeRetained() bool {
+	possible, current, doubtful := []string{}, "", false
+	for payload, s := range e.record.listWrites(e.Topic) {
+		if s.Do == Delete {
+			payload = ""
+		}
+		if !s.Acknowledged {
+			possible, doubtful = append(possible, payload), true
+		} else if !e.record.isReplaced(s, func(later *Sent) bool { return later.Acknowledged }) {
+			current = payload
+		}
+	}
+	return doubtful && len(e.Found) <= 1 && slices.Contains(append(possible, current), strings.Join(e.Found, ""))
+}
+
+func (e evidence) sawBreak() bool {
+	if c := e.connection; e.Kind == FalseWill {
+		return c.Ending == GaveUp || c.Ending == Broken && e.hadFaultIn(c.EndRound-1, c.EndRound)
+	}
+	return e.Kind == Lost && e.client.Session != Lasting && e.record.wasInterrupted(e.Client, e.sent.Round)
+}
+
+func (e evidence) racedWithStop() bool {
+	c := e.connection
+	return e.Kind == FalseWill && c.Ending == Left && e.hasOutage(func(o *Outage) bool {
+		wasOnTheWay := o.Do == KillGateway && o.Who == c.Gateway || o.Held.Sessions != nil
+		return wasOnTheWay && c.Began.Before(o.Began.Add(time.Second)) && c.Ended.After(o.Began)
+	})
+}
+
+func (e evidence) waitedForLongOutage() bool {
+	return e.Kind == Reordered && !e.client.Application && e.hasOutage(func(o *Outage) bool {
+		isLong := o.Ended.IsZero() || o.Ended.Sub(o.Began) > orderedOutage
+		return isLong && slices.Contains(o.Held.Sessions, e.Client) && o.Held.mayHave(e.Payload)
+	})
+}
+
+func (e evidence) wasHeldByEmptiedBroker() bool {
+	return e.hasOutage(func(o *Outage) bool {
+		switch {
+		case o.Do != EmptyBroker:
+			return false
+		case e.Kind == WrongRetained:
+			return e.wasRetainedThere(o)
+		case !slices.Contains(o.Held.Sessions, e.Client):
+			return false
+		case e.Kind == NoSession:
+			return e.connection == e.findConnection(e.Client, func(c *Connection) bool {
+				return c.Accepted && !c.Present && (c.Ended.IsZero() || c.Ended.After(o.Began)) && c.Round >= o.Round && c.MustResume
+			})
+		case e.Kind != Lost:
+			return false
+		case e.sent.At.Before(o.Ended) && e.wasStoredThere(o):
+			return true
+		}
+		return e.sent.Round >= o.Round && e.cameBeforeNewSession(o)
+	})
+}
+
+func (e evidence) wasStoredThere(o *Outage) bool {
+	if e.sent.Do == Die {
+		return o.Held.mayHave(e.findConnection(e.sent.From, func(c *Connection) bool { return c.Death == e.Payload }).Will)
+	}
+	return o.Held.mayHave(e.Payload)
+}
+
+// cameBeforeNewSession reports whether a message was sent before its client had subscribed at an emptied broker again.
+func (e evidence) cameBeforeNewSession(o *Outage) bool {
+	if e.client.Application { // it keeps its connection, and its gateway subscribes again within the round
+		back := e.findConnection(e.Client, func(c *Connection) bool {
+			return !c.Ready.IsZero() && (c.Ended.IsZero() || c.EndRound > o.Round)
+		})
+		return slices.Contains(o.SeenSince, e.sent.From) && (back == nil || e.sent.Round <= max(back.Round, o.Round))
+	}
+	back := e.findConnection(e.Client, func(c *Connection) bool { return c.Ready.After(o.Began) })
+	return back == nil || e.sent.At.Before(back.Ready)
+}
+
+// wasRetainedThere reports whether a broker had the device of a retained topic, and nobody has written that since.
+func (e evidence) wasRetainedThere(o *Outage) bool {
+	device := findOwner(e.Topic)
+	leavesNoSession := e.history.findClient(device).Session != Lasting
+	if !slices.Contains(o.Held.Sessions, device) && !(leavesNoSession && slices.Contains(o.SeenBefore, device)) {
+		return false
+	}
+	for _, s := range e.record.listWrites(e.Topic) {
+		if s.Acknowledged && s.At.After(o.Ended) && (e.sent == nil || s.Round < e.Round) {
+			return false
+		}
+	}
+	return true
+}
+
+func (e evidence) hadUnknownSubscriptions() bool {
+	warning := e.findNotice(DryRun, "subscriptions", "devices")
+	if warning == nil || !e.history.LateCarrying || e.history.Stated || e.client.Application {
+		return false
+	}
+	told := e.findConnection(e.Client, func(c *Connection) bool {
+		return c.Round >= warning.Round && c.Accepted && c.MustResume && !c.Present
+	})
+	if told == nil || e.Kind != Lost {
+		return e.Kind == NoSession && e.connection == told
+	}
+	back := e.findConnection(e.Client, func(c *Connection) bool { return !c.Ready.Before(told.Began) })
+	return e.sent.Round >= warning.Round && (back == nil || e.sent.At.Before(back.Ready))
+}
+
+func (e evidence) wasLeftBehind() bool {
+	if e.Kind != WrongRetained || !e.history.BlindChannel || e.findNotice(MoveReport, "retained") == nil {
+		return false
+	}
+	return e.Client != inspector || slices.ContainsFunc(e.Found, func(payload string) bool {
+		return !e.record.isReplaced(e.record.Sent[payload], func(later *Sent) bool { return later.Acknowledged })
+	})
+}
+
+func (e evidence) hasOrderAlarm() bool {
+	return e.Kind == Reordered && e.client.Application && e.findNotice(Alarm, "application_order", `"`+e.Client+`"`) != nil &&
+		slices.ContainsFunc(e.record.Connections[e.sent.From], func(c *Connection) bool { return c.Began.After(e.sent.At) })
 }

@@ -3,82 +3,187 @@
 package onebroker
 
 import (
+	"context"
 	"encoding/json"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
 	"testing"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/test/harness"
 )
+
+// gateSeeds are fixed, so that a failure of the gate comes from a change and not from chance.
+const gateSeeds = "1-8"
 
 var (
-	program   = flag.String("program", "../../bin/turnout", "the build that is judged")
-	firstSeed = flag.Uint64("seed", 1, "the first seed")
-	seeds     = flag.Uint64("seeds", 1, "how many seeds to play")
-	rounds    = flag.Int("rounds", 6, "rounds of a history")
-	shrink    = flag.Int("shrink", 0, "plays to spend on shortening a failing history")
-	replay    = flag.String("replay", "", "a file with the JSON of a history, to play instead of seeds")
-	keep      = flag.String("keep", "", "a directory that keeps the logs of gateways and brokers")
+	program    = flag.String("program", "../../bin/turnout", "the build that is judged")
+	seeds      = flag.String("seeds", gateSeeds, "seeds and ranges of them, such as 7,20-29")
+	duration   = flag.Duration("duration", 0, "go on with the seeds after the last one for this long")
+	atOnce     = flag.Int("at-once", 12, "plays that run side by side")
+	rounds     = flag.Int("rounds", 6, "rounds of a history")
+	groups     = flag.String("groups", "", "further groups of steps, separated by commas")
+	grace      = flag.Duration("grace", 40*time.Second, "how long Turnout may take to catch up with the plain broker")
+	shrink     = flag.Int("shrink", 0, "plays to spend on shortening a failing history")
+	replay     = flag.String("replay", "", "files with the JSON of a history, separated by commas, to play instead of seeds")
+	keep       = flag.String("keep", "", "a directory that keeps the histories, records and logs of failing plays")
+	launcher   = flag.String("emqx", "", "a program that runs an EMQX node, to use instead of Mosquitto on Turnout's side")
+	mountpoint = flag.String("mountpoint", "", "the mountpoint of the EMQX nodes")
 )
 
+// court runs plays side by side, and counts their excuses.
+type court struct {
+	ctx   context.Context
+	ports chan []int // a set for each play that may begin
+
+	mu      sync.Mutex
+	excused map[string]int
+}
+
 func TestOneBroker(t *testing.T) {
-	if *replay != "" {
+	ctx, stop := signal.NotifyContext(t.Context(), os.Interrupt, syscall.SIGTERM) // gateways would outlive the test
+	defer stop()
+	c := &court{ctx: ctx, ports: make(chan []int, *atOnce), excused: map[string]int{}}
+	for range *atOnce {
+		ports, err := harness.FreePorts(PortCount)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.ports <- ports
+	}
+	var running sync.WaitGroup
+	places := make(chan struct{}, *atOnce)
+	listHistories(t, func(name string, h History) bool {
+		places <- struct{}{}
+		running.Go(func() {
+			defer func() { <-places }()
+			t.Run(name, func(t *testing.T) { c.judge(t, name, h) })
+		})
+		pause(ctx, time.Second/2) // starting costs most
+		return ctx.Err() == nil
+	})
+	running.Wait()
+	for _, excuse := range slices.Sorted(maps.Keys(c.excused)) {
+		t.Logf("%6d times %s", c.excused[excuse], excuse)
+	}
+}
+
+func splitList(list string) []string {
+	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' })
+}
+
+func listHistories(t *testing.T, yield func(name string, h History) bool) {
+	for _, path := range splitList(*replay) {
 		var h History
-		text, err := os.ReadFile(*replay)
+		text, err := os.ReadFile(path)
 		if err == nil {
 			err = json.Unmarshal(text, &h)
 		}
 		if err != nil {
-			t.Fatal(err)
+			t.Error(err)
+		} else if !yield(strings.TrimSuffix(filepath.Base(path), ".json"), h) {
+			return
 		}
-		judge(t, h)
+	}
+	if *replay != "" {
 		return
 	}
-	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			t.Parallel()
-			judge(t, Generate(seed, *rounds))
-		})
+	profile := Profile{Rounds: *rounds, EMQX: *launcher != ""}
+	for _, name := range splitList(*groups) {
+		if profile.Groups = append(profile.Groups, Group(name)); !slices.Contains(Groups, Group(name)) {
+			t.Fatalf("-groups: %q is not one of %q", name, Groups)
+		}
+	}
+	end, ranges := time.Now().Add(*duration), splitList(*seeds)
+	for i, text := range ranges {
+		ends := strings.Split(text, "-")
+		first, err := strconv.ParseUint(ends[0], 10, 64)
+		last, err2 := strconv.ParseUint(ends[len(ends)-1], 10, 64)
+		if err != nil || err2 != nil {
+			t.Errorf("-seeds: %q is no seed and no range", text)
+			return
+		}
+		for seed := first; seed <= last || i == len(ranges)-1 && time.Now().Before(end); seed++ {
+			if !yield(fmt.Sprint("seed-", seed), Generate(seed, profile)) {
+				return
+			}
+		}
 	}
 }
 
-func judge(t *testing.T, h History) {
-	all, err := play(t, h, t.Logf)
+func (c *court) judge(t *testing.T, name string, h History) {
+	all, err := c.play(t, name, h, t.Logf)
 	if err != nil {
-		t.Fatal(err)
+		t.Error(err)
 	}
-	excused := map[string]int{}
+	c.mu.Lock()
 	for _, d := range all {
 		if d.Excuse != "" {
-			excused[fmt.Sprintf("%s, but %s", d.Kind, d.Excuse)]++
+			c.excused[fmt.Sprintf("%s, but %s", d.Kind, d.Excuse)]++
 		}
 	}
-	t.Logf("excused: %v", excused)
+	c.mu.Unlock()
 	faults := ListUnexcused(all)
 	if len(faults) == 0 {
 		return
 	}
-	for _, d := range faults[:min(len(faults), 10)] {
+	for _, d := range faults[:min(len(faults), 6)] {
 		t.Error(d)
 	}
-	h = Shrink(h, *shrink, func(shorter History) bool {
-		all, _ := play(t, shorter, func(string, ...any) {})
-		return slices.ContainsFunc(ListUnexcused(all), func(d Difference) bool { return d.Kind == faults[0].Kind })
-	})
+	if *shrink > 0 {
+		h = c.shorten(t, h, faults)
+	}
 	text, _ := json.Marshal(h)
-	t.Errorf("%d differences have no excuse. Replay this with -replay FILE:\n%s", len(faults), text)
+	if *keep != "" {
+		if path := filepath.Join(*keep, name+".json"); os.WriteFile(path, text, 0o600) == nil {
+			t.Fatalf("%d differences have no excuse. Replay them with -replay %s", len(faults), path)
+		}
+	}
+	t.Fatalf("%d differences have no excuse. Replay this with -replay FILE:\n%s", len(faults), text)
 }
 
-func play(t *testing.T, h History, logf func(string, ...any)) ([]Difference, error) {
-	path, err := filepath.Abs(*program)
-	dir := t.TempDir()
-	if err == nil && *keep != "" {
-		dir, err = os.MkdirTemp(*keep, "play-")
-		logf("logs are in %s", dir)
+// shorten keeps the kind of the first difference, and whether a device or an application saw it.
+func (c *court) shorten(t *testing.T, h History, faults []Difference) History {
+	first := faults[0]
+	fails := func(shorter History) bool {
+		all, _ := c.play(t, "", shorter, func(string, ...any) {})
+		return slices.ContainsFunc(ListUnexcused(all), func(d Difference) bool {
+			return d.Kind == first.Kind && h.findClient(d.Client).Application == h.findClient(first.Client).Application
+		})
 	}
-	if err != nil {
-		t.Fatal(err)
+	for _, lastRound := range []int{faults[len(faults)-1].Round, len(h.Rounds)} {
+		if narrow := Narrow(h, first, lastRound); fails(narrow) {
+			return Shrink(narrow, *shrink, *atOnce, fails)
+		}
 	}
-	return Play(t.Context(), h, Options{Program: path, Dir: dir, Logf: logf})
+	return Shrink(h, *shrink, *atOnce, fails)
+}
+
+// play keeps the files of a failing play that has a name, if the user wants that.
+func (c *court) play(t *testing.T, name string, h History, logf func(string, ...any)) (all []Difference, err error) {
+	ports := <-c.ports
+	defer func() { c.ports <- ports }()
+	o := Options{Launcher: *launcher, Mountpoint: *mountpoint, Ports: ports, Grace: *grace, Verbose: *keep != "" && name != "", Logf: logf}
+	if o.Program, err = filepath.Abs(*program); err != nil {
+		return nil, err
+	}
+	if o.Dir, err = os.MkdirTemp(*keep, name+"-"); err != nil {
+		return nil, err
+	}
+	all, err = Play(c.ctx, h, o)
+	if o.Verbose && (err != nil || len(ListUnexcused(all)) > 0) {
+		logf("records and logs are in %s", o.Dir)
+	} else if err := os.RemoveAll(o.Dir); err != nil {
+		t.Error(err)
+	}
+	return all, err
 }

@@ -3,8 +3,10 @@ package onebroker
 import (
 	"context"
 	"fmt"
-	"net"
+	"os"
+	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/test/harness"
 )
@@ -12,41 +14,98 @@ import (
 // password is that of every user on every broker.
 const password = "one-broker"
 
-// player is one client on one side. While it is awake, it reconnects by itself. Its steps never overlap, except that it
-// may publish to several topics at once.
+const (
+	// In a round with a fault, a client gives a connection up if an answer takes longer, and tries another gateway.
+	deviceTimeout      = 3 * time.Second
+	applicationTimeout = 8 * time.Second
+	shortTimeout       = 1100 * time.Millisecond
+
+	retryPause = 100 * time.Millisecond
+	pingPause  = time.Second
+	napTime    = 200 * time.Millisecond
+	ackDelay   = 300 * time.Millisecond
+)
+
+// player is one client on one side. Its steps never overlap, except that it may publish to several topics at once.
 type player struct {
 	Client
 	side *side
 
-	conn       atomic.Pointer[harness.Device] // nil while it has none that is subscribed
-	stop       func()                         // ends the reconnects, and waits; nil while it sleeps
-	hadSession bool
-	subscribed bool
-	deaths     int
+	conn    atomic.Pointer[conn] // nil while it has none that is subscribed
+	replied atomic.Int32         // replies that were acknowledged
+	stop    func()               // ends the reconnects, and waits; nil while it sleeps
+
+	// The goroutine that reconnects owns the rest until stop returns.
+	attempt    *Connection
+	subscribed bool // its session has its filters, as far as it knows
+	expired    bool // its session has ended in its sleep, and it has not connected since
+	retired    bool // it subscribes to nothing any more
 }
 
 func (p *player) isAwake() bool { return p.stop != nil }
 
-func (p *player) listOptions() harness.DeviceOptions {
-	o := harness.DeviceOptions{
-		Address: p.side.findAddress(&p.Client), ClientID: p.ID, Username: "application", Password: password,
-		Version: p.Version, CleanStart: p.Clean, OnMessage: p.noteMessage,
+func (p *player) findTimeout() time.Duration {
+	switch {
+	case !p.side.wary.Load():
+		return patience / 3
+	case p.Application:
+		return applicationTimeout
 	}
-	if !p.Clean {
-		o.SessionExpiry = 3600
-	}
-	if !p.Application {
-		o.Username = "device"
-		o.Will = &harness.Message{Topic: willTopic(p.ID), Payload: fmt.Appendf(nil, "will %d of %s", p.deaths, p.ID), QoS: 1}
-	}
-	return o
+	return deviceTimeout
 }
 
-func (p *player) noteMessage(m harness.Message) {
-	if len(m.Payload) > 0 { // the retained values at the end show deletions
-		p.side.note(func(r *Record, round int) {
-			r.Received[p.ID] = append(r.Received[p.ID], Received{m.Topic, string(m.Payload), round, m.Retain})
-		})
+func (p *player) listFilters() []string {
+	if p.side.history.Broadcast && !p.Application && p.Session == Lasting {
+		return append(slices.Clone(p.Filters), broadcastTopic)
+	}
+	return p.Filters
+}
+
+// beginAttempt notes a new connection, and returns its login.
+func (p *player) beginAttempt(again bool) login {
+	l := login{clientID: p.ID, user: "application", version: p.Version, onMessage: p.takeMessage}
+	l.expiry = map[Lifetime]uint32{Lasting: 3600, Expiring: briefSeconds}[p.Session]
+	if p.AcksLate {
+		l.ackDelay = ackDelay
+	}
+	c := &Connection{Began: time.Now(), Again: again}
+	c.MustResume, c.MustNotResume = p.Session == Lasting && p.subscribed, p.Session == Clean || p.expired
+	l.address, c.Gateway = p.side.findDoor(p.Application)
+	p.side.note(func(r *Record, round int) {
+		c.Round, c.Will = round, fmt.Sprintf("will of %s at connection %03d", p.ID, len(r.Connections[p.ID]))
+		r.Connections[p.ID] = append(r.Connections[p.ID], c)
+	})
+	if !p.Application {
+		l.user, l.will = "device", &message{topic: deviceTopic(p.ID, "will"), payload: c.Will}
+	}
+	p.attempt, p.expired = c, false
+	return l
+}
+
+func (p *player) endAttempt(ending Ending) {
+	p.side.note(func(_ *Record, round int) {
+		p.attempt.Ending, p.attempt.Ended, p.attempt.EndRound = ending, time.Now(), round
+	})
+	// An attempt without a CONNACK may have made an empty session, where the old one was gone. One broker does that too.
+	if !p.attempt.Accepted && (p.Session == Expiring || p.side.history.has(EmptyBroker)) {
+		p.subscribed = false
+	}
+}
+
+func (p *player) takeMessage(m message) {
+	p.side.noteMessage(p.ID, m)
+	if isCommand(m.payload) {
+		p.side.waiters.Go(func() { p.reply(m.payload) })
+	}
+}
+
+func (p *player) reply(command string) {
+	ctx, cancel := context.WithTimeout(context.Background(), deviceTimeout)
+	defer cancel()
+	if c, err := p.awaitConnection(ctx); err == nil {
+		if c.await(ctx, c.publish(message{topic: deviceTopic(p.ID, "replies"), payload: "done: " + command, qos: 1}), patience) == nil {
+			p.replied.Add(1)
+		}
 	}
 }
 
@@ -58,100 +117,158 @@ func (p *player) wake(ctx context.Context) error {
 		p.stop = func() { cancel(); <-ended }
 		go func() {
 			defer close(ended)
-			p.stayConnected(life)
+			p.stayConnected(ctx, life)
 		}()
 	}
 	_, err := p.awaitConnection(ctx)
 	return err
 }
 
-func (p *player) stayConnected(life context.Context) {
-	for ; life.Err() == nil; pause(life, retryPause) {
-		if conn, err := p.connect(context.WithoutCancel(life)); err == nil {
-			p.conn.Store(conn)
-			select {
-			case <-life.Done():
-				return // leave closes the connection
-			case <-conn.Done():
-				p.conn.Store(nil)
+// stayConnected leaves its last connection open when life ends.
+func (p *player) stayConnected(ctx, life context.Context) {
+	for again := false; life.Err() == nil; again = true {
+		c, err := p.connect(ctx, again)
+		if err == nil {
+			p.conn.Store(c)
+			if err = p.watch(life, c); life.Err() != nil {
+				return
 			}
+			p.conn.Store(nil)
+			c.kill()
 		}
-		p.side.note(func(r *Record, round int) { r.Dropped[p.ID] = append(r.Dropped[p.ID], round) })
+		p.endAttempt(findEnding(err))
+		pause(life, retryPause)
 	}
 }
 
-func (p *player) connect(ctx context.Context) (*harness.Device, error) {
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
-	conn, err := harness.ConnectDevice(ctx, p.listOptions())
+// watch returns when life or the connection ends, or a ping gets no answer.
+func (p *player) watch(life context.Context, c *conn) error {
+	for {
+		select {
+		case <-life.Done():
+			return nil
+		case <-c.done:
+			return errEnded
+		case <-time.After(pingPause):
+			if !p.side.wary.Load() {
+				continue
+			}
+			if err := c.await(life, c.ping(), p.findTimeout()); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+func findEnding(err error) Ending {
+	if os.IsTimeout(err) {
+		return GaveUp
+	}
+	return Broken
+}
+
+func (p *player) connect(ctx context.Context, again bool) (*conn, error) {
+	timeout := p.findTimeout()
+	if p.Impatient && p.side.wary.Load() && p.subscribed && (!again || p.attempt.Accepted) {
+		timeout = shortTimeout
+	}
+	c, err := sendConnect(p.beginAttempt(again))
+	if err == nil {
+		err = c.awaitConnack(timeout)
+	}
 	if err != nil {
 		return nil, err
 	}
-	if p.hadSession && !conn.SessionPresent() {
-		p.side.note(func(r *Record, round int) { r.Amnesia[p.ID] = append(r.Amnesia[p.ID], round) })
-	}
-	if p.hadSession = true; p.Subscribes == Always || p.Subscribes == WithoutSession && !conn.SessionPresent() {
-		p.subscribed = false
-	}
-	if !p.subscribed {
-		if err := conn.Subscribe(ctx, p.listFilters()...); err != nil {
-			conn.Kill()
+	p.side.note(func(*Record, int) { p.attempt.Accepted, p.attempt.Present = true, c.present })
+	p.subscribed = p.subscribed && c.present
+	if filters := p.listFilters(); (!p.subscribed || p.Subscribes == Always) && !p.retired && len(filters) > 0 {
+		if err := c.await(ctx, c.subscribe(filters...), p.findTimeout()); err != nil {
+			c.kill()
 			return nil, err
 		}
-		p.subscribed = true
 	}
-	return conn, nil
+	p.subscribed = true
+	p.side.note(func(*Record, int) { p.attempt.Ready = time.Now() })
+	return c, nil
 }
 
-func (p *player) awaitConnection(ctx context.Context) (conn *harness.Device, _ error) {
+func (p *player) awaitConnection(ctx context.Context) (c *conn, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	err := harness.Eventually(ctx, "a connection of "+p.ID, func() (bool, string) {
-		conn = p.conn.Load()
-		return conn != nil, "none"
+		c = p.conn.Load()
+		return c != nil, "none"
 	})
-	return conn, err
+	return c, err
 }
 
-// leave ends the connection, with or without a DISCONNECT.
-func (p *player) leave(ctx context.Context, abruptly bool) error {
+// stopReconnecting returns the last connection, if there is one.
+func (p *player) stopReconnecting() *conn {
+	if p.isAwake() {
+		p.stop()
+		p.stop = nil
+	}
+	return p.conn.Swap(nil)
+}
+
+// sleep ends the connection, with or without a DISCONNECT.
+func (p *player) sleep(ctx context.Context, abruptly bool) error {
 	if !p.isAwake() {
 		return nil
 	}
-	_, err := p.awaitConnection(ctx) // so that a will is due on both sides
-	p.stop()
-	if conn := p.conn.Swap(nil); conn != nil && abruptly {
-		conn.Kill()
-	} else if conn != nil {
-		conn.Disconnect()
+	if abruptly && !p.Application {
+		return p.die(ctx)
 	}
-	if p.stop = nil; abruptly {
-		p.deaths++
+	if c := p.stopReconnecting(); c != nil {
+		if err := c.disconnect(ctx, p.findTimeout()); err != nil {
+			p.endAttempt(findEnding(err))
+		} else {
+			p.endAttempt(Left)
+		}
 	}
-	return err
+	if p.Session == Expiring {
+		pause(ctx, expiryWait)
+		p.expired, p.retired = true, p.Subscribes == UntilExpiry
+	}
+	return nil
 }
 
-// giveUp sends a CONNECT and closes the connection at once. It has no will, because a broker may or may not publish it.
+// die breaks a connection that has just worked, so that its will is due on both sides.
+func (p *player) die(ctx context.Context) error {
+	for {
+		if err := p.wake(ctx); err != nil {
+			return err
+		}
+		c := p.stopReconnecting()
+		if c == nil {
+			continue
+		}
+		if err := c.await(ctx, c.ping(), p.findTimeout()); err != nil {
+			c.kill()
+			p.endAttempt(findEnding(err))
+			continue
+		}
+		name, _ := p.side.noteSent(Step{Do: Die, Who: p.ID, What: deviceTopic(p.ID, "will")})
+		p.side.note(func(*Record, int) { p.attempt.Death = name })
+		p.endAttempt(Died)
+		c.kill()
+		return nil
+	}
+}
+
+func (p *player) nap(ctx context.Context) error {
+	if err := p.wake(ctx); err != nil {
+		return err
+	}
+	pause(ctx, napTime)
+	return p.sleep(ctx, false)
+}
+
+// giveUp sends a CONNECT and closes the connection without reading.
 func (p *player) giveUp(ctx context.Context) {
-	if p.isAwake() {
-		return
+	if c, err := sendConnect(p.beginAttempt(false)); err == nil {
+		pause(ctx, retryPause/5)
+		_ = c.socket.Close()
 	}
-	o := p.listOptions()
-	o.Will = nil
-	o.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
-		return impatientConn{conn}, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
-	_, _ = harness.ConnectDevice(ctx, o) // it cannot read a CONNACK
-}
-
-// impatientConn ends when the client has sent its CONNECT, and begins to read.
-type impatientConn struct{ net.Conn }
-
-func (c impatientConn) Read([]byte) (int, error) {
-	pause(context.Background(), retryPause/10) // one library reads before it has written
-	_ = c.Close()
-	return 0, net.ErrClosed
+	p.endAttempt(GaveUp)
 }
