@@ -26,6 +26,7 @@ func (n *Node) buildApplications(o Options, mux rpc.Mux) (err error) {
 	}
 	n.applications = applications.Overview{
 		Tables: n.tables, Peer: n.peer, ListLocal: n.listApplications, DisconnectLocal: n.listeners.Disconnect,
+		ListReordered: n.listeners.ListReordered,
 	}
 	maps.Copy(mux, n.applications.Calls())
 	maps.Copy(mux, fleet.ServeClaims(n.listeners.AnswerClaim))

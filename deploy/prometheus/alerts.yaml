@@ -478,6 +478,13 @@ groups:
           summary: "An application on {{ $labels.instance }} misses a broker"
           description: "It does not hear the devices there. turnout application list has the cause."
           runbook: docs/alerts.md#turnoutapplicationleg
+      - alert: TurnoutApplicationOrder
+        expr: turnout_alarm{alarm="application_order"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "An application on {{ $labels.instance }} may have got messages in another order"
+          description: "A device changed brokers while its messages waited. turnout status names the application."
+          runbook: docs/alerts.md#turnoutapplicationorder
       - alert: TurnoutApplicationAway
         expr: turnout_alarm{alarm="application_away"} == 1
         labels: {severity: warning}

@@ -48,13 +48,18 @@ func (g *gaps) describeLasting(list []client.Application) string {
 		}
 	}
 	*g = next
+	return joinFirst(texts)
+}
+
+// joinFirst makes the text of an alarm from one text for each application.
+func joinFirst(texts []string) string {
 	if slices.Sort(texts); len(texts) > maxNamed {
 		texts = append(texts[:maxNamed], fmt.Sprintf("and %d more", len(texts)-maxNamed))
 	}
 	return strings.Join(texts, "; ")
 }
 
-// WatchConnections keeps the alarm for the applications of this gateway until ctx ends.
+// WatchConnections keeps the alarms for the applications of this gateway until ctx ends.
 func (o *Overview) WatchConnections(ctx context.Context) {
 	var seen gaps
 	repeatCheck(ctx, func() {
@@ -63,6 +68,13 @@ func (o *Overview) WatchConnections(ctx context.Context) {
 			list = append(list, summarize(a, false))
 		}
 		o.Peer.SetAlarm(peer.AlarmApplicationLeg, seen.describeLasting(list))
+		if o.ListReordered != nil {
+			var texts []string
+			for _, id := range o.ListReordered() {
+				texts = append(texts, fmt.Sprintf("application %.64q got a device's queued messages from two brokers, in any order", id))
+			}
+			o.Peer.SetAlarm(peer.AlarmApplicationOrder, joinFirst(texts))
+		}
 	})
 }
 

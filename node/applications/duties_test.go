@@ -118,3 +118,18 @@ func TestSilentRunningGatewayKeepsItsApplications(t *testing.T) {
 		}
 	})
 }
+
+func TestOrderAlarmNamesTheApplication(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, list := &rig{}, []string{"billing"}
+		r.overview = Overview{Peer: r, ListLocal: r.listLocal, ListReordered: func() (now []string) { now, list = list, nil; return now }}
+		go r.overview.WatchConnections(t.Context())
+		for _, want := range []bool{true, false} {
+			time.Sleep(checkPause)
+			synctest.Wait()
+			if text, _ := r.alarms.Load(peer.AlarmApplicationOrder); strings.Contains(text.(string), `"billing"`) != want {
+				t.Errorf("alarm %q, want one: %t", text, want)
+			}
+		}
+	})
+}

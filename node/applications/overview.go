@@ -39,13 +39,15 @@ type Peer interface {
 	SetAlarm(name, text string)
 }
 
-// Overview implements api.Applications. All fields are needed.
+// Overview implements api.Applications. All fields are needed, unless they say otherwise.
 type Overview struct {
 	Tables *fsm.Tables
 	Peer   Peer
 	// ListLocal returns the applications that are connected to this gateway, with connection, filters and legs.
 	ListLocal       func() []client.Application
 	DisconnectLocal func(fsm.ApplicationID) bool
+	// ListReordered returns the client IDs of those that lately got messages in an uncertain order. It may be nil.
+	ListReordered func() []string
 }
 
 // Calls returns what other gateways may ask this one.

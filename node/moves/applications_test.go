@@ -66,3 +66,18 @@ func TestRevertWaitsForApplications(t *testing.T) {
 		w.until(id, in(fsm.MoveReverted))
 	})
 }
+
+func TestDryRunWarnsOfTheOrderForAnAbsentApplication(t *testing.T) {
+	play(t, 20, func(w *world) {
+		w.putApplication("*", "east")
+		for _, want := range []bool{true, false} {
+			p, err := w.moves.PlanMove(w.t.Context(), westToEast(100))
+			if strings.Contains(fmt.Sprint(p), `"billing" is away`) != want {
+				t.Errorf("dry run: %+v, %v", p, err)
+			}
+			connected := w.Topology().Applications[0].Clone()
+			connected.Left = 0
+			w.Write(&fsm.PutApplication{Application: *connected})
+		}
+	})
+}

@@ -48,7 +48,8 @@ const (
 	AlarmStandby      = "standby"                // the standby of a cluster has its devices; only the leader says so
 	AlarmRegistry     = "registry"               // the registry of the policy ask does not say where devices belong
 
-	AlarmApplicationLeg = "application_leg" // an application on this gateway misses a cluster or a node
+	AlarmApplicationLeg   = "application_leg"   // an application on this gateway misses a cluster or a node
+	AlarmApplicationOrder = "application_order" // it may have got the messages of a device in another order
 
 	// Only the leader raises these.
 	AlarmApplicationAway  = "application_away"  // a cluster lacks the subscriptions of an absent application

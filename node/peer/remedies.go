@@ -33,8 +33,9 @@ var remedies = map[string]string{
 	AlarmMove:         "Repair what keeps the devices from arriving, then resume the move or revert it.",
 	AlarmStandby:      "Repair the brokers of the cluster, or the network to them; the devices return by themselves.",
 
-	AlarmApplicationLeg:  "Repair the broker or the application's rights there; turnout application show has the cause.",
-	AlarmApplicationAway: "Start the application, or remove it with turnout application remove.",
+	AlarmApplicationLeg:   "Repair the broker or the application's rights there; turnout application show has the cause.",
+	AlarmApplicationOrder: "Check whether the application took an old message for the latest one; keep it connected during moves.",
+	AlarmApplicationAway:  "Start the application, or remove it with turnout application remove.",
 
 	AlarmRegistry: "Check that the registry runs, and that this gateway has registry.secret_file and may reach its address.",
 

@@ -26,12 +26,13 @@ const (
 
 // deliveries are the messages on their way to the application. The session's lock guards them.
 type deliveries struct {
-	turns  queue[*leg]        // legs with messages in their inbox
-	open   map[uint16]receipt // by the application's packet identifier
-	bytes  int                // in all inboxes
-	room   sync.Cond          // bytes has fallen
-	count  uint64
-	metric prometheus.Counter
+	turns   queue[*leg]        // legs with messages in their inbox
+	open    map[uint16]receipt // by the application's packet identifier
+	bytes   int                // in all inboxes
+	room    sync.Cond          // bytes has fallen
+	origins origins
+	count   uint64
+	metric  prometheus.Counter
 }
 
 // delivery is a message as its broker sent it.
@@ -96,6 +97,7 @@ func (k *link) readPublish(h packet.Header) error {
 		return err
 	}
 	k.matchFilters(&p)
+	l.checkOrigin(&p)
 	if l.inbox.push(delivery{p, k, cost}); l.inbox.len() == 1 {
 		s.inbound.turns.push(l)
 		s.deliverMessages()

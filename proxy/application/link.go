@@ -46,6 +46,7 @@ type link struct {
 	denied   map[string]byte // filters that the broker refused, with its code
 	shares   bool            // it is known to deliver to shared subscriptions
 	paused   bool            // it is not being read, because the application is behind
+	caughtUp bool            // what the broker had queued has arrived
 	progress uint64          // counts PUBACKs and pauses
 }
 

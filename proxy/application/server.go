@@ -22,6 +22,7 @@ type Server struct {
 	timers  timers
 	metrics *metrics
 	logRate *rate.Limiter // of the lines that clients can cause at will
+	mixUps  mixUps
 
 	ctx     context.Context // ends when all sockets must close at once
 	cancel  context.CancelFunc

@@ -1,0 +1,88 @@
+package application
+
+import (
+	"hash/maphash"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/proxy/application/packet"
+)
+
+const (
+	// A leg counts as behind for at least minCatchUp after it has connected, and for at most maxCatchUp.
+	minCatchUp = 5 * time.Second
+	maxCatchUp = time.Minute
+	// maxOrigins bounds the topics that a session remembers. Beyond it they are a sample.
+	maxOrigins = 1 << 16
+	// mixUpMemory is how long a gateway reports an application after the last such message.
+	mixUpMemory = 10 * time.Minute
+)
+
+// origins remembers the leg of each topic while a leg is behind. A device that changed brokers has messages in two
+// queues, and nothing in them says which is older. So the gateway cannot sort them, but it can tell the operator.
+type origins struct {
+	seed maphash.Seed
+	legs map[uint64]*leg // by the hash of the topic; nil while no leg is behind
+}
+
+// isBehind reports whether older messages may still wait at the broker.
+func (l *leg) isBehind() bool {
+	if l.link == nil || l.link.caughtUp {
+		return l.link == nil
+	}
+	age := time.Since(l.link.began)
+	l.link.caughtUp = age > maxCatchUp || age > minCatchUp && l.unacked == 0 && l.inbox.len() == 0
+	return !l.link.caughtUp
+}
+
+// checkOrigin notices a topic of a device that comes from two legs, of which one is behind. The caller holds s.mu.
+func (l *leg) checkOrigin(p *packet.Publish) {
+	s, seen := l.session, &l.session.inbound.origins
+	if s.expiry == 0 || p.QoS == 0 || p.Retain {
+		return
+	}
+	if !slices.ContainsFunc(s.legs, (*leg).isBehind) {
+		seen.legs = nil
+		return
+	}
+	if seen.legs == nil {
+		*seen = origins{maphash.MakeSeed(), map[uint64]*leg{}}
+	}
+	topic := maphash.Bytes(seen.seed, p.Topic)
+	other := seen.legs[topic]
+	if other != nil || len(seen.legs) < maxOrigins {
+		seen.legs[topic] = l
+	}
+	if other != nil && other != l && (l.isBehind() || other.isBehind()) && s.srv.opts.Router.DeviceKey(string(p.Topic)) != "" {
+		s.srv.mixUps.add(s.key.ClientID)
+	}
+}
+
+// mixUps has the time at which each application last got messages in an uncertain order. Its lock is taken last.
+type mixUps struct {
+	mu     sync.Mutex
+	latest map[string]time.Time // by client ID
+}
+
+func (m *mixUps) add(clientID string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.latest == nil {
+		m.latest = map[string]time.Time{}
+	}
+	if _, known := m.latest[clientID]; known || len(m.latest) < maxSessions {
+		m.latest[clientID] = time.Now()
+	}
+}
+
+// ListReordered returns the sorted client IDs of the applications that may have got a device's messages in another
+// order in the last ten minutes.
+func (srv *Server) ListReordered() []string {
+	m := &srv.mixUps
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	maps.DeleteFunc(m.latest, func(_ string, at time.Time) bool { return time.Since(at) > mixUpMemory })
+	return slices.Sorted(maps.Keys(m.latest))
+}
