@@ -244,7 +244,7 @@ func (s *StoredSession) Outcome() (CarryOutcome, RetainedOutcome) {
 	if i := slices.IndexFunc(s.Left, func(l LeftPlace) bool { return l.Outcome.Waiting() }); i >= 0 {
 		last.Outcome = s.Left[i].Outcome
 	}
-	return last.Outcome, last.Retained
+	return last.Outcome, s.sumUpRetained(last.Retained)
 }
 
 // ReachesRetained reports whether the channel of a cluster reaches the retained messages of all its nodes.

@@ -86,7 +86,7 @@ const (
 
 var retainedOutcomes = [1 << (8 - outcomeBits)]struct{ name, text string }{
 	RetainedCopied:    {"copied", "all were copied"},
-	RetainedConflict:  {"conflict", "the two brokers had different values; the gateway's log names the topics"},
+	RetainedConflict:  {"conflict", "some topics stayed behind or had another value; the gateway's log names them"},
 	RetainedUnlisted:  {"unlisted", "some topics could not be listed; the gateway's log names them"},
 	RetainedFailed:    {"failed", "a broker was down or slow, refused the channel, or did not store a value"},
 	RetainedNoChannel: {"no_channel", "one of the clusters has no channel that can copy them"},

@@ -161,7 +161,7 @@ func (n *Node) buildFleet(_ Options, mux rpc.Mux) error {
 	n.locator = n.fleet.Locator()
 	n.moves = moves.New(moves.Options{
 		Tables: n.tables, Proposer: n.peer, Fleet: n.fleet, Barrier: n.peer.Barrier, Probe: n.gateway.ProbeNode,
-		Alarm: n.alarmSetter(peer.AlarmMove), Logger: n.partLogger("moves"),
+		Alarm: n.alarmSetter(peer.AlarmMove), Logger: n.partLogger("moves"), Unreadable: n.findUnreadable,
 	})
 	n.legacy = legacy.New(legacy.Options{
 		Name: n.config.Name, OfflineAfter: n.config.Webhook.OfflineAfter, Tables: n.tables, Peer: n.peer, Mux: mux,

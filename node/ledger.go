@@ -28,6 +28,10 @@ func (n *Node) followRestores(ctx context.Context) {
 	}
 }
 
+func (n *Node) findUnreadable(ctx context.Context, at fsm.Place) ([]string, error) {
+	return retained.FindUnreadable(ctx, n.retained, n.tables.Topology(), at)
+}
+
 func (n *Node) hasSessionAt(key fsm.DeviceKey, at fsm.Place) bool {
 	sessions, _ := n.gateway.ListSessions(proxy.SessionFilter{Key: key, Cluster: at.Cluster, Node: at.Node}, 0, 1)
 	return len(sessions) > 0

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -13,11 +14,11 @@ import (
 )
 
 const (
-	maxCopies    = 8192                   // at the same time; the others fail, and are tried at the next CONNECT
-	copyAttempts = 3                      // in one connection of the device
-	dropAttempts = 30                     // instead, while a broker drops writes at its rate limit
+	maxCopies    = 8192                   // at the same time; the others wait in the backlog
+	dropAttempts = 30                     // while a broker drops writes at its rate limit
 	copyPause    = 2 * time.Second        // between two of them
 	holdWait     = 300 * time.Millisecond // a silent gateway must not delay the device
+	confirmWait  = 6 * time.Second        // for that gateway, before the copy is repeated
 	targetWait   = 3 * time.Second
 	switchWait   = 15 * time.Second
 )
@@ -28,20 +29,24 @@ type copier struct {
 	tasks  *tasks
 	writer *writer
 	caller *caller
+	cache  retained.Cache
 
-	mu   sync.Mutex // guards jobs
-	jobs map[fsm.SessionOwner]*copyJob
+	mu      sync.Mutex // guards the rest
+	jobs    map[fsm.SessionOwner]*copyJob
+	backlog map[fsm.Place]map[fsm.SessionOwner]int // see postpone
 }
 
-// copyJob is the copy for one connection of a device.
+// copyJob is the copy for one arrival of a device, or its repetition.
 type copyJob struct {
 	*retained.Copy
 	owner     fsm.SessionOwner
+	failures  int // of earlier jobs
 	ctx       context.Context
 	cancel    context.CancelFunc
 	tried     chan struct{} // closed after the first attempt
 	connected chan struct{} // closed when the switch is queued
-	connect   func()        // closes it
+	connect   sync.Once     // closes it
+	finished  atomic.Bool   // an attempt has dealt with all sources
 }
 
 // copyBeforeSwitch starts a copy from the place of the session. It waits for the first attempt, or until ctx ends.
@@ -50,7 +55,7 @@ func (c *copier) copyBeforeSwitch(ctx context.Context, o fsm.SessionOwner, to fs
 	if !slices.Contains(c.o.Tables.SessionSources(o.Key, o.Tenant, to), s.At) {
 		return
 	}
-	if job := c.addJob(o, retained.NewCopy(c.o.Tables, o, s.At, to, subs)); job != nil {
+	if job := c.addJob(o, retained.NewCopy(c.o.Tables, o, s.At, to, subs), true); job != nil {
 		targetRead := make(chan struct{})
 		job.TargetRead = sync.OnceFunc(func() { close(targetRead) })
 		c.tasks.start(func(context.Context) { c.runJob(job) })
@@ -61,50 +66,114 @@ func (c *copier) copyBeforeSwitch(ctx context.Context, o fsm.SessionOwner, to fs
 		case <-time.After(targetWait):
 		}
 		job.NoteSwitch() // the device may publish from now on
+	} else {
+		c.postpone(o, s.At, 0)
+	}
+}
+
+// noteChange follows a change that has just been queued.
+func (c *copier) noteChange(change *fsm.SessionChange) {
+	switch {
+	case change.Outcome == fsm.CarryRefused: // the login has no right to the values of that broker
+		if job := c.findJob(change.Owner); job != nil && slices.Contains(job.Sources, change.Left) {
+			c.removeJob(job)
+		}
+	case change.Connect:
+		c.noteConnect(change.Owner, change.At)
+	case change.Outcome != 0 && !change.Outcome.Waiting():
+		s := c.o.Tables.StoredSession(change.Owner.Key, change.Owner.Tenant)
+		if slices.ContainsFunc(s.Left, func(l fsm.LeftPlace) bool { return l.Outcome == fsm.CarryRefused }) {
+			c.startRepetition(change.Owner) // the broker has accepted a later login
+		}
 	}
 }
 
 // noteConnect tells a running copy of the switch, or repeats a copy that did not succeed in an earlier connection.
 func (c *copier) noteConnect(o fsm.SessionOwner, at fsm.Place) {
-	c.mu.Lock()
-	job := c.jobs[o]
-	c.mu.Unlock()
-	if job != nil && job.To == at {
-		job.connect()
+	if job := c.findJob(o); job != nil && job.To == at {
+		job.connect.Do(func() {
+			select {
+			case <-job.tried:
+			default: // all gateways must hide the outdated values from the switch on
+				outdated, _ := job.Outdated()
+				failed := slices.Repeat([]fsm.RetainedOutcome{fsm.RetainedFailed}, len(job.Sources))
+				c.writeOutcomes(job, retained.Report{Outcomes: failed, Outdated: []byte(outdated)})
+			}
+			close(job.connected)
+		})
 		return
 	}
-	s, topo := c.o.Tables.StoredSession(o.Key, o.Tenant), c.o.Tables.Topology()
-	for _, left := range slices.Backward(s.Left) {
-		open := left.Retained == 0 || left.Retained == fsm.RetainedFailed
-		if !open || left.Outcome == fsm.CarryAbandoned || !topo.SharesSessions(s.At, at) {
-			continue
-		}
-		if cluster, _ := topo.ResolvePlace(left.Place); cluster == nil || !topo.CarriesFrom(left.Cluster, at.Cluster) {
-			continue
-		}
-		subs, _ := c.o.Tables.Subscriptions(o)
-		if job := c.addJob(o, retained.NewCopy(c.o.Tables, o, left.Place, at, subs)); job != nil {
-			job.NoteSwitch()
-			job.connect()
-			c.tasks.start(func(context.Context) { c.runJob(job) })
-		}
-		return
+	s := c.o.Tables.StoredSession(o.Key, o.Tenant)
+	if _, open := c.findOpenSource(&s); open && c.o.Tables.Topology().SharesSessions(s.At, at) {
+		c.startRepetition(o)
 	}
 }
 
-// addJob replaces the job of an earlier connection. It returns nil if there are too many.
-func (c *copier) addJob(o fsm.SessionOwner, copy *retained.Copy) *copyJob {
+// findOpenSource returns the newest former place of a session whose copy has failed, or has never begun.
+func (c *copier) findOpenSource(s *fsm.StoredSession) (fsm.Place, bool) {
+	for _, left := range slices.Backward(s.Left) {
+		if (left.Retained == 0 || left.Retained == fsm.RetainedFailed) && c.o.Tables.Topology().CanCopyRetained(left, s.At) {
+			return left.Place, true
+		}
+	}
+	return fsm.Place{}, false
+}
+
+func (c *copier) startRepetition(o fsm.SessionOwner) {
+	c.tasks.start(func(ctx context.Context) { c.repeatCopy(ctx, o, 0) })
+}
+
+// repeatCopy finishes an open copy to the place of a session. It first waits for the queued notes of the device, which
+// may say that a broker has refused its login.
+func (c *copier) repeatCopy(ctx context.Context, o fsm.SessionOwner, failures int) {
+	ctx, cancel := context.WithTimeout(ctx, switchWait)
+	defer cancel()
+	c.writer.awaitDevice(ctx, o)
+	s := c.o.Tables.StoredSession(o.Key, o.Tenant)
+	from, open := c.findOpenSource(&s)
+	if !open || c.tasks.ctx.Err() != nil {
+		return
+	}
+	if ctx.Err() != nil {
+		c.postpone(o, from, failures)
+		return
+	}
+	subs, _ := c.o.Tables.Subscriptions(o)
+	if job := c.addJob(o, retained.NewCopy(c.o.Tables, o, from, s.At, subs), false); job != nil {
+		job.failures = failures
+		job.NoteSwitch()
+		job.connect.Do(func() { close(job.connected) })
+		c.runJob(job)
+	} else {
+		c.postpone(o, from, failures)
+	}
+}
+
+// nameJob leaves out the client identifier, because retained messages belong to the device's record.
+func nameJob(o fsm.SessionOwner) fsm.SessionOwner {
+	return fsm.SessionOwner{Key: o.Key, Tenant: o.Tenant}
+}
+
+func (c *copier) findJob(o fsm.SessionOwner) *copyJob {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if old := c.jobs[o]; old != nil {
-		old.cancel()
-	} else if len(c.jobs) >= maxCopies {
+	return c.jobs[nameJob(o)]
+}
+
+// addJob returns nil if there are too many jobs, or if the device has one that must not be replaced.
+func (c *copier) addJob(o fsm.SessionOwner, copy *retained.Copy, replace bool) *copyJob {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch old := c.jobs[nameJob(o)]; {
+	case old == nil && len(c.jobs) >= maxCopies, old != nil && !replace:
 		return nil
+	case old != nil:
+		old.cancel()
 	}
+	copy.Cache = &c.cache
 	job := &copyJob{Copy: copy, owner: o, tried: make(chan struct{}), connected: make(chan struct{})}
 	job.ctx, job.cancel = context.WithCancel(c.tasks.ctx)
-	job.connect = sync.OnceFunc(func() { close(job.connected) })
-	c.jobs[o] = job
+	c.jobs[nameJob(o)] = job
 	return job
 }
 
@@ -112,29 +181,35 @@ func (c *copier) removeJob(job *copyJob) {
 	job.cancel()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.jobs[job.owner] == job {
-		delete(c.jobs, job.owner)
+	if c.jobs[nameJob(job.owner)] == job {
+		delete(c.jobs, nameJob(job.owner))
 	}
 }
 
 func (c *copier) runJob(job *copyJob) {
 	defer c.removeJob(job)
-	var report retained.Report
-	for attempt, limit := 0, copyAttempts; attempt < limit; attempt++ {
-		if attempt > 0 && (!sleep.For(job.ctx, copyPause+rand.N(copyPause)) || !c.isAtTarget(job)) {
+	report, proven := c.attemptCopy(job, true)
+	for range dropAttempts {
+		if !report.Dropped || !sleep.For(job.ctx, copyPause+rand.N(copyPause)) || !c.isAtTarget(job) {
 			break
 		}
-		var proven bool
-		if report, proven = c.attemptCopy(job, attempt == 0); report.Dropped {
-			limit = dropAttempts
-			continue
-		}
-		// An unproven hold may have let a value slip to the old place. One more attempt fetches it.
-		if report.Err == nil && (proven || attempt > 0) {
-			break
+		report, proven = c.attemptCopy(job, false)
+	}
+	// An unproven hold may have let a value slip to the old place. One more attempt fetches it.
+	if report.Err == nil && !proven && c.isAtTarget(job) {
+		c.awaitGateways(job, confirmWait)
+		if c.isAtTarget(job) {
+			c.attemptCopy(job, false)
 		}
 	}
-	if report.Outcome != fsm.RetainedCopied && report.Outcome != fsm.RetainedNoChannel && job.ctx.Err() == nil {
+	if job.ctx.Err() != nil {
+		return
+	}
+	if report.Err != nil {
+		c.removeJob(job)
+		c.postpone(job.owner, report.Failed, job.failures+1)
+	}
+	if report.Outcome != fsm.RetainedCopied && report.Outcome != fsm.RetainedNoChannel {
 		c.o.Logger.Warn("retained messages were not copied one to one", "device", string(job.owner.Key),
 			"outcome", report.Outcome.String(), "conflicts", report.Conflicts, "unlisted", report.Unlisted,
 			"error", report.Err)
@@ -142,17 +217,25 @@ func (c *copier) runJob(job *copyJob) {
 }
 
 func (c *copier) isAtTarget(job *copyJob) bool {
-	return c.writer.isSessionAt(job.ctx, job.owner, job.To)
+	return job.ctx.Err() == nil && c.writer.isSessionAt(job.ctx, job.owner, job.To)
+}
+
+// awaitGateways waits until all gateways have applied the present tables and finished their publishes for the device.
+func (c *copier) awaitGateways(job *copyJob, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(job.ctx, limit)
+	defer cancel()
+	for awaitResult(ctx, c.caller.tellAll(order{Key: job.owner.Key})) != nil && sleep.For(ctx, copyPause) {
+	}
 }
 
 // attemptCopy copies under a hold, which lasts until the switch and the outcome are written. proven says that no
 // gateway published a retained message for the device meanwhile.
 func (c *copier) attemptCopy(job *copyJob, first bool) (report retained.Report, proven bool) {
-	report.Outcome, proven = fsm.RetainedNoChannel, true
-	began := time.Now()
+	report = retained.Report{Outcome: fsm.RetainedNoChannel, Outcomes: []fsm.RetainedOutcome{fsm.RetainedNoChannel}}
+	began, proven := time.Now(), true
 	if job.HasChannels() {
 		hold := order{Key: job.owner.Key, Hold: rand.Uint64() | 1}
-		defer c.caller.tellAll(order{hold.Key, hold.Hold, true})
+		defer c.caller.tellAll(order{Key: hold.Key, Hold: hold.Hold, Release: true})
 		holding, cancel := context.WithTimeout(job.ctx, holdWait)
 		proven = awaitResult(holding, c.caller.tellAll(hold)) == nil
 		cancel()
@@ -160,16 +243,40 @@ func (c *copier) attemptCopy(job *copyJob, first bool) (report retained.Report, 
 		report = job.Run(copying, c.o.Retained)
 		cancel()
 	}
+	if report.Err == nil {
+		job.finished.Store(true)
+	}
 	if first {
 		close(job.tried)
 	}
 	ctx, cancel := context.WithTimeout(job.ctx, switchWait)
 	defer cancel()
-	if awaitClosed(ctx, job.connected) {
-		written := make(chan error, 1)
-		change := fsm.SessionChange{Owner: job.owner, Left: job.From, Retained: report.Outcome, Outdated: report.Outdated}
-		c.writer.enqueue(change, func(err error) { written <- err })
-		proven = awaitResult(ctx, written) == nil && proven
+	if !awaitClosed(ctx, job.connected) || job.ctx.Err() != nil || report.Err != nil && job.finished.Load() {
+		return report, false
 	}
-	return report, proven && time.Since(began) < holdLease
+	proven = awaitResult(ctx, c.writeOutcomes(job, report)) == nil && proven && time.Since(began) < holdLease
+	if report.Err == nil && job.HasChannels() && job.OwesValues() {
+		c.awaitGateways(job, holdWait)
+		if err := job.SendOwedValues(ctx, c.o.Retained); err != nil {
+			proven = false
+		}
+	}
+	return report, proven
+}
+
+// writeOutcomes queues the outcome for each source. The result is that of the last note.
+func (c *copier) writeOutcomes(job *copyJob, report retained.Report) <-chan error {
+	written := make(chan error, 1)
+	for i, outcome := range slices.Backward(report.Outcomes) {
+		change := fsm.SessionChange{Owner: job.owner, Left: job.Sources[i], Retained: outcome}
+		if outcome == fsm.RetainedFailed {
+			change.Outdated = report.Outdated
+		}
+		c.writer.enqueue(change, func(err error) {
+			if i == 0 {
+				written <- err
+			}
+		})
+	}
+	return written
 }

@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"maps"
 	"testing"
 	"time"
 
@@ -66,7 +67,7 @@ func TestNewestValuesSurviveAFailedCopy(t *testing.T) {
 		simulate(t, func(w *world) {
 			w.leaveCopies()
 			w.arrive(next)
-			w.wantRetained(fsm.RetainedConflict, values{"config": "2", "status": "3", "limit": "2"})
+			w.wantRetained(fsm.RetainedCopied, values{"config": "2", "status": "3", "limit": "2"})
 		})
 	}
 }
@@ -114,5 +115,64 @@ func TestFailedCopyIsNotRepeatedAfterTheDeviceHasLeft(t *testing.T) {
 		if len(w.stored[east]) > 0 {
 			w.t.Errorf("the broker that the device has left got %v", w.stored[east])
 		}
+	})
+}
+
+func (w *world) wantHidden(at fsm.Place, topic, payload string, want bool) {
+	w.t.Helper()
+	if outdated, _ := w.FindOutdated(pump, at); outdated.Hides(prefix+topic, payload) != want {
+		w.t.Fatalf("%s = %s is hidden: %v", topic, payload, !want)
+	}
+}
+
+func TestOutdatedValuesAreHiddenUntilTheirBrokerIsBack(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.publish(values{"config": "1", "deleted": "1"})
+		w.arrive(east)
+		w.publish(values{"config": "2", "deleted": ""})
+		w.slowDown(east, down)
+		w.arrive(west)
+		w.wantHidden(west, "config", "1", true)
+		w.settle()
+		w.wantHidden(west, "config", "1", true)
+		w.wantHidden(west, "config", "3", false)
+		w.slowDown(east, 0) // and the device does not connect again
+		w.wantRetained(fsm.RetainedCopied, values{"config": "2"})
+		w.wantHidden(west, "config", "1", false)
+	})
+}
+
+func TestLateCopyUndoesNoChange(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.publish(values{"status": "online"})
+		w.arrive(east)
+		w.publish(values{"status": "offline", "deleted": "1", "kept": "1"})
+		w.slowDown(east, down)
+		w.arrive(west)
+		w.settle()
+		w.publish(values{"status": "online", "deleted": ""}) // neither makes a difference at west
+		w.slowDown(east, 0)
+		w.wantRetained(fsm.RetainedCopied, values{"status": "online", "kept": "1"})
+	})
+}
+
+func TestRefusedLoginGetsNoValues(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.publish(values{"secret": "1"})
+		refused := connectAt(east)
+		refused.Left, refused.Outcome = west, fsm.CarryRefused
+		w.Note(refused, nil)
+		for range 2 { // the switch of that connection, and a later one
+			w.Note(connectAt(east), nil)
+			w.settle()
+		}
+		w.mu.Lock()
+		got := maps.Clone(w.stored[east])
+		w.mu.Unlock()
+		if len(got) > 0 {
+			w.t.Fatalf("the login got %v", got)
+		}
+		w.Note(fsm.SessionChange{Owner: pump, Left: west, Outcome: fsm.CarryDone}, nil) // the device itself has come
+		w.wantRetained(fsm.RetainedCopied, values{"secret": "1"})
 	})
 }

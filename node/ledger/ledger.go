@@ -73,9 +73,7 @@ func (l *Ledger) Close() {
 // tables. done may be nil; it is called once, on any goroutine, and must not block.
 func (l *Ledger) Note(c fsm.SessionChange, done func(error)) {
 	l.writer.enqueue(c, done)
-	if c.Connect {
-		l.copier.noteConnect(c.Owner, c.At)
-	}
+	l.copier.noteChange(&c)
 }
 
 // Prepare returns the subscriptions of a device that a new place has accepted, and whether they are all. It copies the

@@ -19,6 +19,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/retained"
 	"github.com/turnout-mqtt/turnout/node/upstream/driver"
+	"github.com/turnout-mqtt/turnout/proxy/application/packet"
 	"github.com/turnout-mqtt/turnout/test/harness/tables"
 )
 
@@ -42,7 +43,7 @@ type world struct {
 	calls        atomic.Int32
 	listed       *driver.Subscribed
 	dropsUntil   time.Time // the brokers acknowledge the writes of a copy without storing them
-	receipts     sync.Map  // the retained.Message with the receipt of the device, by place
+	records      sync.Map  // the payloads of the gateways' own retained messages, by recordKey
 
 	mu     sync.Mutex
 	stored map[fsm.Place]values
@@ -90,6 +91,14 @@ func (w *world) ListSubscriptions(context.Context, string) (*driver.Subscribed, 
 }
 
 func (w *world) Exchange(ctx context.Context, at fsm.Place, r retained.Request) (retained.Listing, error) {
+	l := retained.Listing{Messages: map[string]retained.Message{}}
+	w.mu.Lock()
+	delay := w.delay[at]
+	w.mu.Unlock()
+	if delay == down {
+		<-ctx.Done()
+		return l, ctx.Err()
+	}
 	for _, m := range r.Publish {
 		if time.Now().Before(w.dropsUntil) {
 			break
@@ -97,23 +106,32 @@ func (w *world) Exchange(ctx context.Context, at fsm.Place, r retained.Request) 
 		if topic, ofDevice := strings.CutPrefix(m.Topic, prefix); ofDevice {
 			w.store(at, values{topic: m.Payload})
 		} else {
-			w.receipts.Store(at, m)
+			w.records.Store(recordKey{at, m.Topic}, m.Payload)
 		}
 	}
-	l := retained.Listing{Messages: map[string]retained.Message{}}
-	if m, ok := w.receipts.Load(at); ok && slices.Contains(r.Filters, m.(retained.Message).Topic) {
-		l.Messages[m.(retained.Message).Topic] = m.(retained.Message)
-	}
-	w.mu.Lock()
-	for topic, payload := range w.stored[at] {
-		if topic = prefix + topic; slices.Contains(r.Filters, topic) || slices.Contains(r.Filters, prefix+"#") {
+	list := func(topic, payload string) {
+		matches := func(filter string) bool { return packet.Matches(filter, topic) }
+		if payload != "" && slices.ContainsFunc(r.Filters, matches) {
 			l.Messages[topic] = retained.Message{Topic: topic, Payload: payload}
 		}
 	}
-	delay := w.delay[at]
+	for key, payload := range w.records.Range {
+		if key := key.(recordKey); key.at == at {
+			list(key.topic, payload.(string))
+		}
+	}
+	w.mu.Lock()
+	for topic, payload := range w.stored[at] {
+		list(prefix+topic, payload)
+	}
 	w.mu.Unlock()
 	sleep.For(ctx, delay)
 	return l, ctx.Err()
+}
+
+type recordKey struct {
+	at    fsm.Place
+	topic string
 }
 
 func (w *world) store(at fsm.Place, v values) {
@@ -137,6 +155,9 @@ func (w *world) publish(v values) {
 		return
 	}
 	w.store(at, v)
+	for topic, payload := range v {
+		w.NoteRetained(w.t.Context(), pump, at, prefix+topic, []byte(payload))
+	}
 	done()
 }
 

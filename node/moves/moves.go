@@ -33,18 +33,21 @@ type Options struct {
 	Logger *slog.Logger
 	// Probe reports whether a node answers when it is dialled as devices dial it. nil: the tables are believed.
 	Probe func(context.Context, *fsm.Cluster, fsm.Node) bool
+	// Unreadable returns the device topics whose retained messages the channel cannot copy at a broker. It may be nil.
+	Unreadable func(context.Context, fsm.Place) ([]string, error)
 }
 
 // Moves plans, starts and carries out moves of devices. It implements api.Moves.
 type Moves struct {
-	tables   *fsm.Tables
-	proposer Proposer
-	fleet    Fleet
-	barrier  func(context.Context) (uint64, error)
-	alarm    func(text string)
-	probe    func(context.Context, *fsm.Cluster, fsm.Node) bool
-	log      *slog.Logger
-	live     allowance // of devices that are connected, for all moves together
+	tables     *fsm.Tables
+	proposer   Proposer
+	fleet      Fleet
+	barrier    func(context.Context) (uint64, error)
+	alarm      func(text string)
+	probe      func(context.Context, *fsm.Cluster, fsm.Node) bool
+	log        *slog.Logger
+	unreadable func(context.Context, fsm.Place) ([]string, error)
+	live       allowance // of devices that are connected, for all moves together
 }
 
 // New returns Moves. Nothing runs until [Moves.Lead] is called.
@@ -54,7 +57,7 @@ func New(o Options) *Moves {
 	}
 	return &Moves{
 		tables: o.Tables, proposer: o.Proposer, fleet: o.Fleet, barrier: o.Barrier, alarm: o.Alarm, log: o.Logger,
-		probe: o.Probe,
+		probe: o.Probe, unreadable: o.Unreadable,
 	}
 }
 

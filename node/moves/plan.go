@@ -261,6 +261,7 @@ func (m *Moves) PlanMove(ctx context.Context, in client.MoveSpec) (client.MovePl
 	out.Seconds = uint32((took + time.Second - 1) / time.Second)
 	out.Warnings = append(out.Warnings, p.warnings(topo, to)...)
 	out.Warnings = append(out.Warnings, p.losses.listWarnings(topo, to)...)
+	out.Warnings = append(out.Warnings, m.warnOfUnreadable(ctx, p.losses)...)
 	return out, nil
 }
 

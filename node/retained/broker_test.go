@@ -16,11 +16,12 @@ import (
 
 // quirks are the limits of a fakeBroker. Zero values mean no limit.
 type quirks struct {
-	queue     int    // messages that wait for one client; the oldest are dropped
-	rate      int    // retained writes in a second; the others are acknowledged and dropped
-	hidden    string // a topic prefix that no client may read
-	refused   string // a topic prefix that no client may write
-	exactOnly bool   // a filter with a wildcard gets no retained messages
+	queue     int      // messages that wait for one client; the oldest are dropped
+	rate      int      // retained writes in a second; the others are acknowledged and dropped
+	hidden    string   // a topic prefix that no client may read
+	allowed   []string // if set, the only topic prefixes that clients may read
+	refused   string   // a topic prefix that no client may write
+	exactOnly bool     // a filter with a wildcard gets no retained messages
 }
 
 // fakeBroker handles retained messages as EMQX 5.8 does: it sends them some time after the SUBACK, and a live message
@@ -153,7 +154,8 @@ func (b *fakeBroker) queueRetained(c *fakeClient, filter string) {
 
 // queueMessage delivers a message after a millisecond.
 func (b *fakeBroker) queueMessage(c *fakeClient, p packet.Publish) {
-	if b.hidden != "" && strings.HasPrefix(string(p.Topic), b.hidden) {
+	isBelow := func(prefix string) bool { return strings.HasPrefix(string(p.Topic), prefix) }
+	if b.hidden != "" && isBelow(b.hidden) || b.allowed != nil && !slices.ContainsFunc(b.allowed, isBelow) {
 		return
 	}
 	if c.queue = append(c.queue, p); b.queue > 0 && len(c.queue) > b.queue {

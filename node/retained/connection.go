@@ -211,7 +211,7 @@ func (c *connection) watchTopics(call *call) {
 	c.watching, call.listing.silent = append(c.watching, call), slices.Clone(call.Filters)
 	c.sendFilters(mqtt.SUBSCRIBE, call.Filters, func(string) {})
 	for _, topic := range call.Filters {
-		if p := (packet.Publish{Topic: []byte(topic)}); call.ping {
+		if p := (packet.Publish{Topic: []byte(topic), Payload: []byte(testPayload)}); call.ping {
 			c.out = p.Append(c.out, c.version)
 		}
 	}
@@ -227,7 +227,8 @@ func (c *connection) publishAll(call *call) error {
 			return nil
 		}
 		p := packet.Publish{
-			Topic: []byte(m.Topic), Payload: []byte(m.Payload), Properties: []byte(m.Properties), QoS: m.QoS, Retain: true,
+			Topic: []byte(m.Topic), Payload: []byte(m.Payload), Properties: []byte(m.Properties), QoS: m.QoS,
+			Retain: !call.live,
 		}
 		if p.QoS > 0 {
 			p.ID = c.expectAck(func(ack packet.Ack) {

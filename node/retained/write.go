@@ -50,22 +50,3 @@ func storeMessages(
 	}
 	return result, nil
 }
-
-// confirmDeletions returns a deletion for each topic that the channel may read at the source, and the other topics. An
-// access rule can make a value look deleted. The test is an empty message, as the subscribers got for the deletion.
-func confirmDeletions(
-	ctx context.Context, b Brokers, source fsm.Place, topics []string,
-) (deletions []Message, hidden []string, _ error) {
-	if len(topics) == 0 {
-		return nil, nil, nil
-	}
-	l, err := b.Exchange(ctx, source, Request{Filters: topics, watch: true, ping: true})
-	for _, topic := range topics {
-		if _, isBack := l.Messages[topic]; isBack || slices.Contains(l.silent, topic) || slices.Contains(l.Unlisted, topic) {
-			hidden = append(hidden, topic)
-		} else {
-			deletions = append(deletions, Message{Topic: topic, QoS: 1})
-		}
-	}
-	return deletions, hidden, err
-}

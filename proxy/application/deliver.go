@@ -209,7 +209,7 @@ func (l *leg) deliverNext() bool {
 	}
 	d := l.inbox.pop()
 	l.chargeInbox(-d.cost)
-	if isGatewayTopic(d.Topic) || l.isLeftBehind(&d.Publish) {
+	if isGatewayTopic(d.Topic) || l.isOutdated(&d.Publish) {
 		receipt{d.link, d.ID, d.QoS}.send()
 		return true
 	}

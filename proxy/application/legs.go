@@ -24,6 +24,7 @@ type leg struct {
 	since   time.Time // of the last connect or loss, unless it is flapping
 	flaps   int       // links in a row that did not last
 	tried   bool      // the first attempt has ended
+	missed  bool      // the link came after the application was accepted
 	failure string    // why there is no link
 	refusal *refusal  // the broker's answer to the last attempt, if it was about the application
 	warning string

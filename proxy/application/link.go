@@ -140,7 +140,7 @@ func (k *link) attach() {
 	if !l.isFlapping() {
 		l.since = time.Now()
 	}
-	if s.accepted {
+	if l.missed = s.accepted; s.accepted {
 		k.restoreSubscriptions()
 	}
 	s.noteChange()

@@ -32,6 +32,8 @@ type Options struct {
 	Tables *fsm.Tables
 	Log    ReplicatedLog
 	Router Router
+	// NoteRetained is called after the broker of a device's session has taken a retained message. It may be nil.
+	NoteRetained func(ctx context.Context, o fsm.SessionOwner, at fsm.Place, topic string, payload []byte)
 	// Detached reports that the tables are not the cluster's, so that every application is refused. nil: never.
 	Detached func() bool
 	// Dial returns a connection to a node that is ready for a CONNECT. Its error is shown to operators.

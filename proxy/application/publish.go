@@ -174,7 +174,9 @@ func (s *session) sendMessages(key fsm.DeviceKey, messages []*message) {
 	}
 	b.start()
 	s.mu.Unlock()
-	b.await()
+	if b.await(); retain {
+		s.noteRetained(key, messages)
+	}
 }
 
 // isLongDown reports whether a leg has been without a link for longer than messages are held. The caller holds s.mu.

@@ -3,41 +3,72 @@ package application
 import (
 	"bytes"
 	"slices"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/application/packet"
 )
 
-// isGatewayTopic reports whether a topic has the markers and receipts with which gateways copy retained messages. An
-// application that subscribes to "#" would not see them at one broker.
-func isGatewayTopic(topic []byte) bool { return bytes.HasPrefix(topic, []byte("turnout/retained/")) }
+// lateCopyTime is how long gateways get to finish the copies that have waited for a broker.
+const lateCopyTime = 10 * time.Second
 
-// isLeftBehind reports whether p is the original of a retained message that has followed its device to another leg.
-// That leg sends the current value. The caller holds the session's lock.
-func (l *leg) isLeftBehind(p *packet.Publish) bool {
+// isGatewayTopic reports whether a topic has the records or the test messages with which gateways copy retained
+// messages. An application that subscribes to "#" would not see them at one broker.
+func isGatewayTopic(topic []byte) bool {
+	return bytes.HasPrefix(topic, []byte("turnout/retained/")) || bytes.Contains(topic, []byte("turnout-retained-test"))
+}
+
+// isOutdated reports whether p is a retained message of a device whose current value is at another broker, or may be.
+// The leg of the device's session sends that value, at once or when its copy has finished. The caller holds the
+// session's lock.
+func (l *leg) isOutdated(p *packet.Publish) bool {
 	s, tables := l.session, l.session.srv.opts.Tables
 	if !p.Retain || !tables.Topology().CarriesSessions() {
 		return false
 	}
 	topo, topic := tables.Topology(), string(p.Topic)
 	key := s.srv.opts.Router.DeviceKey(topic)
-	serves := func(l *leg, at fsm.Place) bool {
-		c := topo.ClusterByID(at.Cluster)
-		return c != nil && c.LegOf(at.Node) == l.place
-	}
 	stored := tables.StoredSession(key, fsm.Tenant{})
-	copied := slices.ContainsFunc(stored.Left, func(left fsm.LeftPlace) bool {
-		return serves(l, left.Place) && (left.Retained == fsm.RetainedCopied || left.Retained == fsm.RetainedConflict)
-	})
-	hasCopy := func(other *leg) bool { return other != l && serves(other, stored.At) }
-	if !copied || !slices.ContainsFunc(s.legs, hasCopy) {
+	if record, _ := tables.Device(key); len(stored.Left) == 0 || record.Others.Shared() { // it may be another tenant's
 		return false
+	}
+	failed := topo.FindFailedCopy(&stored)
+	if l.serves(stored.At) {
+		return failed >= 0 && fsm.OutdatedValues(stored.Left[failed].Outdated).Hides(topic, string(p.Payload))
 	}
 	for text, f := range s.subs.filters {
 		if f.RetainAsPublished && packet.Matches(text, topic) {
 			return false // a live message looks the same
 		}
 	}
-	record, _ := tables.Device(key)
-	return !record.Others.Shared() // or the value may belong to another tenant
+	i := slices.IndexFunc(stored.Left, func(left fsm.LeftPlace) bool { return l.serves(left.Place) })
+	if i < 0 || !slices.ContainsFunc(s.legs, func(other *leg) bool { return other.serves(stored.At) }) {
+		return false
+	}
+	switch outcome := stored.Left[i].Retained; {
+	case outcome != fsm.RetainedFailed:
+		return outcome.Complete()
+	case i == failed: // the broker has just come back, so its copy is about to finish
+		return l.missed && time.Since(l.since) < lateCopyTime
+	}
+	return i < failed
+}
+
+func (l *leg) serves(at fsm.Place) bool {
+	c := l.session.srv.opts.Tables.Topology().ClusterByID(at.Cluster)
+	return c != nil && c.LegOf(at.Node) == l.place
+}
+
+// noteRetained reports the retained messages that a device's broker has taken.
+func (s *session) noteRetained(key fsm.DeviceKey, messages []*message) {
+	opts := &s.srv.opts
+	if opts.NoteRetained == nil || key == "" || !opts.Tables.Topology().CarriesSessions() {
+		return
+	}
+	at := opts.Tables.StoredSession(key, fsm.Tenant{}).At
+	for _, m := range messages {
+		if m.Retain && slices.ContainsFunc(m.takenBy, func(l *leg) bool { return l.serves(at) }) {
+			opts.NoteRetained(s.legsCtx, fsm.SessionOwner{Key: key}, at, string(m.Topic), m.Payload)
+		}
+	}
 }

@@ -29,8 +29,14 @@ func TestCopiedRetainedMessageComesOnlyFromNewBroker(t *testing.T) {
 		value := packet.Publish{Topic: []byte("devices/e/config"), Payload: []byte("v"), Retain: true}
 		w.east.link().send(&value)
 		app.expectMessage("v") // it is the only copy so far
-		note(fsm.SessionChange{At: west, Left: east, Retained: fsm.RetainedFailed})
+		outdated := packet.Publish{Topic: value.Topic, Payload: []byte("outdated"), Retain: true}
+		hidden := fsm.OutdatedValues("").With(string(outdated.Topic), string(outdated.Payload))
+		note(fsm.SessionChange{At: west, Left: east, Retained: fsm.RetainedFailed, Outdated: []byte(hidden)})
 		w.east.link().send(&value)
+		app.expectMessage("v")
+		w.west.link().send(&outdated)
+		app.expectSilence()
+		w.west.link().send(&value)
 		app.expectMessage("v")
 
 		note(fsm.SessionChange{At: west, Left: east, Outcome: fsm.CarryDone, Retained: fsm.RetainedCopied})
@@ -54,6 +60,7 @@ func TestApplicationSeesNoTopicsOfGateways(t *testing.T) {
 		app := w.connect(0, 0)
 		app.subscribe("#", 1)
 		w.east.link().publish(0, "turnout/retained/copied/1", "receipt")
+		w.east.link().publish(0, "devices/turnout-retained-test/state", "test")
 		w.east.link().publish(0, "turnout/other", "message")
 		app.expectMessage("message")
 	})

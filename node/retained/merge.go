@@ -1,0 +1,321 @@
+package retained
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+// slowSource is how long the sources may take before the target gets its record anyway. Without one, another gateway
+// could not tell the values from before and after the switch apart.
+const slowSource = 500 * time.Millisecond
+
+// run is one attempt of a Copy.
+type run struct {
+	*Copy
+	brokers Brokers
+	target  *holding
+	sources []*holding // those of Sources that are merged
+	asked   fsm.Place  // the broker of the last error
+
+	unlisted   []string
+	stayed     []string // shared topics and filters
+	unreadable bool     // the channel may not read a copy back
+	dropped    bool     // the record or a shared value was not stored
+}
+
+// choice is the latest change of a topic among all brokers.
+type choice struct {
+	version
+	message Message
+	source  int // index of the broker that has it; -1 for the target
+}
+
+func listKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
+
+func (r *run) mergeSources(ctx context.Context) error {
+	if len(r.filters) == 0 {
+		return nil
+	}
+	// The target comes first: its values must be known as old even if no source answers.
+	if err := r.readTarget(ctx, nil); err != nil {
+		return err
+	}
+	if r.TargetRead != nil {
+		r.TargetRead()
+	}
+	sources, failure := r.readSources(ctx)
+	if len(sources) > 0 {
+		if err := r.applyLatest(ctx, sources); err != nil {
+			r.sources = nil
+			return err
+		}
+	}
+	if len(r.record.Topics) > 0 || r.target.stored.Payload != "" || failure != nil {
+		r.storeRecord(ctx)
+	}
+	if failure != nil {
+		r.asked = r.Sources[len(sources)]
+		return failure
+	}
+	r.copyShared(ctx)
+	return nil
+}
+
+// readTarget brings the record up to date with the target. Changes before the switch are from the previous stay.
+func (r *run) readTarget(ctx context.Context, known []string) error {
+	r.asked = r.To
+	h, err := r.readHolding(ctx, r.brokers, r.To, known)
+	if err != nil {
+		return err
+	}
+	before, first, base := !r.switched.Load(), r.record.Stay == 0, r.record
+	if first {
+		if base, r.earlier = h.record, h.record.Stay; r.returning || r.suspects != "" {
+			r.earlier = max(r.earlier, firstStay)
+		}
+		r.record.Stay = max(stay(time.Now().UnixMicro()), h.record.findLatest()+2)
+		if !r.arriving && h.record.Stay != 0 && r.suspects != fsm.AllOutdated {
+			r.record.Stay, r.earlier = h.record.Stay, firstStay // an earlier copy has recorded this stay
+		}
+	}
+	// Values that vanish prove nothing if the broker has restarted, or if somebody cleaned up after the device had left.
+	keptState := first || h.record.Stay == r.record.Stay || !h.connected.After(r.targetRead)
+	trustsGaps := keptState && (before && r.unmerged || !before && r.suspects != fsm.AllOutdated)
+	if trustsGaps && h.lacksAny(base) {
+		if err := r.checkReading(ctx, h, true); err != nil {
+			return err
+		}
+	}
+	marks := maps.Clone(h.marks)
+	maps.DeleteFunc(h.marks, func(topic string, m Message) bool { return r.marks[topic] == m.Payload })
+	changed := r.record.Stay
+	if before {
+		changed = r.earlier
+	}
+	r.record.Topics = h.listVersions(base, changed)
+	for topic, v := range r.record.Topics {
+		_, marked := h.marks[topic]
+		m, exists := h.Messages[topic]
+		switch {
+		case marked, v == base.Topics[topic] && (exists || v.Digest == 0):
+		case !exists && (!trustsGaps || v.Digest != 0):
+			delete(r.record.Topics, topic)
+		case exists && !before && r.suspects.Names(topic, m.Payload):
+			r.record.Topics[topic] = version{v.Digest, r.earlier, v.Count} // the target has no record of the arrival
+		}
+	}
+	for topic, m := range marks {
+		r.marks[topic] = m.Payload
+	}
+	if r.suspects == fsm.AllOutdated {
+		r.wasHidden, r.suspects, r.earlier = r.wasHidden || !before, "", max(r.earlier, firstStay)
+		before = true // all that it has may be old
+	}
+	for topic, m := range h.Messages {
+		if before && r.earlier != foreign {
+			r.suspects = r.suspects.With(topic, m.Payload)
+		}
+	}
+	r.target, r.targetRead, h.marks = h, time.Now(), marks
+	r.hideSuspects()
+	return nil
+}
+
+// readSources stops at the first broker that fails, because its changes may outdate the values of the earlier ones.
+func (r *run) readSources(ctx context.Context) (sources []*holding, err error) {
+	done, known := make(chan struct{}), r.target.listTopics()
+	go func() {
+		defer close(done)
+		for _, place := range r.Sources {
+			var h *holding
+			if h, err = r.readSource(ctx, place, known); err != nil {
+				return
+			}
+			sources = append(sources, h)
+		}
+	}()
+	select {
+	case <-done:
+	case <-time.After(slowSource):
+		r.storeRecord(ctx)
+		<-done
+	}
+	return sources, err
+}
+
+func (r *run) readSource(ctx context.Context, at fsm.Place, known []string) (*holding, error) {
+	h, err := r.readHolding(ctx, r.brokers, at, known)
+	if err != nil {
+		return nil, err
+	}
+	return h, r.checkReading(ctx, h, h.lacksAny(h.record))
+}
+
+// applyLatest gives the target the latest change of each topic.
+func (r *run) applyLatest(ctx context.Context, sources []*holding) error {
+	var known []string
+	for _, h := range sources {
+		known = append(known, h.listTopics()...)
+		r.outlast(h.record)
+		r.unlisted = slices.Concat(r.unlisted, h.Unlisted, h.hidden)
+	}
+	defer r.recordSources(ctx, sources)()
+	if r.switched.Load() || len(r.target.Unlisted) > 0 {
+		if err := r.readTarget(ctx, known); err != nil {
+			return err
+		}
+	}
+	choices := r.chooseLatest(sources)
+	r.sources = sources
+	var writes []Message
+	for _, topic := range listKeys(choices) {
+		c := choices[topic]
+		switch old, exists := r.target.Messages[topic]; {
+		case c.source < 0:
+		case old.Payload == c.message.Payload:
+		case exists && r.fitsOtherDevice(topic):
+			r.noteConflict(topic)
+			delete(choices, topic)
+		case len(sources) < len(r.Sources) && r.isDoubtful(c, sources[c.source]):
+			// The value waits at its broker, and that counts as unfinished too.
+			r.sources, r.suspects = r.sources[:min(len(r.sources), c.source)], r.suspects.With(topic, c.message.Payload)
+			delete(choices, topic)
+		default:
+			if writes = append(writes, c.message); exists && r.record.Topics[topic].Stay == foreign {
+				r.noteConflict(topic)
+			}
+		}
+	}
+	return r.writeChoices(ctx, choices, writes)
+}
+
+// outlast makes the stay at the target later than all that a source knows. It may not be so if clocks differ, or if no
+// copy has recorded the device's arrival. The changes that the source does not know are from the present stay.
+func (r *run) outlast(source record) {
+	old := r.record.Stay
+	if old > source.findLatest() {
+		return
+	}
+	r.record.Stay = source.findLatest() + 2 // leaves room for a source without a record
+	for topic, v := range r.record.Topics {
+		if v.Stay == old && v != source.Topics[topic] {
+			r.record.Topics[topic] = version{v.Digest, r.record.Stay, v.Count}
+		}
+	}
+}
+
+// recordSources brings the records of the sources up to date, and returns a function that waits for the writes. The
+// device may give up this connection and stay at its source, where further changes must then count as later ones.
+func (r *run) recordSources(ctx context.Context, sources []*holding) (wait func()) {
+	var writing sync.WaitGroup
+	for i, h := range sources {
+		if h.record.Stay == 0 { // the device's first broker, or one that has lost its state
+			if h.record.Stay = firstStay; i == 0 && r.fromLast && !(r.arriving && r.hid == fsm.AllOutdated) {
+				h.record.Stay = r.record.Stay - 1
+			}
+		}
+		versions := h.listVersions(h.record, h.record.Stay)
+		if maps.Equal(versions, parseRecord(h.stored.Payload).Topics) {
+			continue
+		}
+		if h.record.Topics = versions; !slices.ContainsFunc(h.Unlisted, isExact) {
+			write := Request{Publish: append([]Message{h.record.encode(r.key)}, h.listMarkDeletions()...)}
+			writing.Go(func() { _, _ = r.brokers.Exchange(ctx, h.place, write) }) // without it, less is deleted
+		}
+	}
+	return writing.Wait
+}
+
+// chooseLatest also looks at the target's values from an earlier stay. Those that a source confirms need no hiding, and
+// one that stays without a confirmation is a conflict: the source may have lost a newer value.
+func (r *run) chooseLatest(sources []*holding) map[string]choice {
+	choices, confirmed := map[string]choice{}, map[string]bool{}
+	for topic, v := range r.record.Topics {
+		choices[topic] = choice{v, r.target.Messages[topic], -1}
+	}
+	for i, h := range sources {
+		for topic, v := range h.record.Topics {
+			m, exists := h.Messages[topic]
+			if !exists && v.Digest != 0 {
+				continue // the channel cannot see it
+			}
+			best, known := choices[topic]
+			confirmed[topic] = confirmed[topic] || best.Digest == v.Digest && !r.isDoubtful(choice{v, m, i}, h)
+			// Within one stay, the broker of that stay has the last word.
+			if order := v.compare(best.version); !known || order > 0 || order == 0 && v.Stay == h.record.Stay {
+				if !exists {
+					m = Message{Topic: topic, QoS: 1}
+				}
+				choices[topic] = choice{v, m, i}
+			}
+		}
+	}
+	var suspects fsm.OutdatedValues
+	for _, topic := range r.target.listTopics() {
+		if c := choices[topic]; !confirmed[topic] && r.suspects.Hides(topic, r.target.Messages[topic].Payload) {
+			suspects = suspects.With(topic, r.target.Messages[topic].Payload)
+			if c.source < 0 && c.Stay < r.record.Stay && r.arriving && !r.unmerged && len(r.Sources) == 1 {
+				r.noteConflict(topic)
+			}
+		}
+	}
+	if !r.wasHidden && !r.switched.Load() {
+		r.suspects = suspects
+	}
+	return choices
+}
+
+// isDoubtful reports whether gateways hide a value at its own broker, because an earlier one has not been read.
+func (r *run) isDoubtful(c choice, source *holding) bool {
+	// If all its values are hidden, the source has no record of the device's last arrival.
+	isOld := c.Stay < source.record.Stay || c.Stay == source.record.Stay && r.hid == fsm.AllOutdated
+	return isOld && r.hid.Hides(c.message.Topic, c.message.Payload)
+}
+
+// writeChoices makes the writes, and records the choices that the target has afterwards.
+func (r *run) writeChoices(ctx context.Context, choices map[string]choice, writes []Message) error {
+	r.asked = r.To
+	result, err := storeMessages(ctx, r.brokers, r.To, writes, r.target.Messages)
+	if err != nil {
+		return err
+	}
+	r.unlisted, r.unreadable = append(r.unlisted, result.unreadable...), len(result.unreadable) > 0
+	for _, topic := range result.overtaken {
+		r.noteConflict(topic)
+	}
+	missed := slices.Concat(result.dropped, result.unreadable, result.overtaken)
+	for topic, c := range choices {
+		if !slices.Contains(missed, topic) {
+			r.record.Topics[topic] = c.version
+		}
+	}
+	if len(result.dropped) > 0 {
+		return fmt.Errorf("store %.200q: %w", result.dropped[0], errNotStored)
+	}
+	return nil
+}
+
+// storeRecord does not fail the copy: without a record, nothing is deleted. It removes the marks that the record covers.
+func (r *run) storeRecord(ctx context.Context) {
+	next, old := r.record.encode(r.key), r.target.stored
+	if slices.ContainsFunc(r.target.Unlisted, isExact) {
+		return // the broker denies the topics of gateways
+	}
+	if next.Payload != old.Payload {
+		result, err := storeMessages(ctx, r.brokers, r.To, []Message{next}, map[string]Message{next.Topic: old})
+		if r.dropped = len(result.dropped) > 0; err != nil || r.dropped {
+			return
+		}
+		r.target.stored = next
+	}
+	if deletions := r.target.listMarkDeletions(); len(deletions) > 0 {
+		clear(r.target.marks)
+		_, _ = r.brokers.Exchange(ctx, r.To, Request{Publish: deletions}) // the next copy finds a mark that is left
+	}
+}

@@ -1,0 +1,216 @@
+package retained
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+var pump = fsm.SessionOwner{Key: "pump"}
+
+// finishCopy runs a copy while a broker is down, and notes its outcomes as a gateway does. 0 is no broker.
+func (w *world) finishCopy(from, to, down int) Report {
+	c := w.newCopy("pump", from, to)
+	if !c.arriving {
+		c.NoteSwitch()
+	}
+	r := c.Run(w.t.Context(), unreachable{w.store, down})
+	changes := []fsm.SessionChange{{Owner: pump, At: placeOf(to), Connect: true}}
+	for i, outcome := range r.Outcomes {
+		changes = append(changes, fsm.SessionChange{Owner: pump, Left: c.Sources[i], Retained: outcome})
+		if outcome == fsm.RetainedFailed {
+			changes[i+1].Outdated = r.Outdated
+		}
+	}
+	w.Write(&fsm.NoteSessions{Changes: changes})
+	return r
+}
+
+func (w *world) wantOutcome(want fsm.RetainedOutcome) {
+	w.t.Helper()
+	s := w.StoredSession(pump.Key, pump.Tenant)
+	if _, got := s.Outcome(); got != want {
+		w.t.Fatalf("the move reports %v, want %v", got, want)
+	}
+}
+
+func TestSecondMoveRemembersAFailedCopy(t *testing.T) {
+	simulate(t, quirks{}, func(w *world) {
+		w.setValues(west, values{"changed": "1", "kept": "1"})
+		w.finishCopy(west, east, west)
+		w.setValues(east, values{"changed": "2"})
+		w.Assign("pump", "north")
+		w.finishCopy(east, north, west)
+		w.wantValues(north, values{"changed": "2"})
+		w.wantOutcome(fsm.RetainedFailed)
+		w.finishCopy(west, north, 0)
+		w.wantValues(north, values{"changed": "2", "kept": "1"})
+		w.wantOutcome(fsm.RetainedCopied)
+	})
+}
+
+// A device wanders between three brokers, of which one is often down. One broker with the same publishes is the judge.
+func TestRandomMovesEndWithTheValuesOfOneBroker(t *testing.T) {
+	for seed := range uint64(50) {
+		simulate(t, quirks{}, func(w *world) { w.playRandomMoves(seed) })
+	}
+}
+
+func (w *world) playRandomMoves(seed uint64) {
+	random, at, want := rand.New(rand.NewPCG(seed, 0)), west, values{}
+	// The tables do not know of a connection that was given up, so only the broker can tell of its copies.
+	visited, givenUp := map[int]bool{west: true}, map[int]bool{}
+	var history []string
+	var unread bool
+	defer func() {
+		if w.t.Failed() {
+			w.t.Logf("seed %d: %s", seed, strings.Join(history, "; "))
+		}
+	}()
+	findFailed := func() (broker int, outdated fsm.OutdatedValues) {
+		s := w.StoredSession(pump.Key, pump.Tenant)
+		if i := w.Topology().FindFailedCopy(&s); i >= 0 {
+			return int(s.Left[i].Node), fsm.OutdatedValues(s.Left[i].Outdated)
+		}
+		return 0, ""
+	}
+	for range 25 {
+		time.Sleep(time.Second)
+		failed, outdated := findFailed()
+		to, down := 1+random.IntN(3), random.IntN(5)
+		switch step := random.IntN(5); {
+		case step < 3 && unread: // a gateway reaches the device's own broker long before the next move
+			history, unread = append(history, fmt.Sprintf("record without %d", down)), down == at
+			w.finishCopy(failed, at, down)
+		case step < 2 && to != at && (down != to || failed == 0 && (visited[to] || !givenUp[to])):
+			history = append(history, fmt.Sprintf("move to %d without %d", to, down))
+			w.finishCopy(at, to, down)
+			at, visited[to], unread = to, true, down == to
+		case step == 2 && failed != 0:
+			history = append(history, fmt.Sprintf("repeat without %d", down))
+			w.finishCopy(failed, at, down)
+		case step == 2 && to != at && down != to:
+			history = append(history, fmt.Sprintf("give up at %d without %d", to, down))
+			givenUp[to] = true
+			w.newCopy("pump", at, to).Run(w.t.Context(), unreachable{w.store, down})
+		default:
+			topic, payload := fmt.Sprint(random.IntN(2)), []string{"", "a", "b", "c"}[random.IntN(4)]
+			history = append(history, topic+"="+payload)
+			if want[topic] = payload; payload == "" {
+				delete(want, topic)
+			}
+			w.setValues(at, values{topic: payload})
+			if topic = "devices/pump/" + topic; failed != 0 && (payload == "" || outdated.Hides(topic, payload)) {
+				if err := MarkChange(w.t.Context(), w.store, placeOf(at), pump.Key, topic); err != nil {
+					w.t.Fatal(err)
+				}
+			}
+		}
+		_, outdated = findFailed()
+		for topic, payload := range w.brokers[at].listValues("devices/pump/") {
+			if payload != want[strings.TrimPrefix(topic, "devices/pump/")] && !outdated.Hides(topic, payload) {
+				w.t.Fatalf("subscribers get the outdated %s = %s", topic, payload)
+			}
+		}
+	}
+	if failed, _ := findFailed(); failed != 0 {
+		w.finishCopy(failed, at, 0)
+	}
+	w.wantValues(at, want)
+}
+
+func TestHiddenValuesAreNotCalledCopied(t *testing.T) {
+	simulate(t, quirks{}, func(w *world) {
+		w.setValues(west, values{"state": "on"})
+		w.brokers[west].hidden = "devices/"
+		w.movePump(west, east, fsm.RetainedUnlisted, values{})
+		for broker, want := range map[int][]string{west: {"devices/{key}/#"}, east: nil} {
+			got, err := FindUnreadable(w.t.Context(), w.store, w.Topology(), placeOf(broker))
+			if err != nil || !slices.Equal(got, want) {
+				w.t.Errorf("broker %d hides %v, %v", broker, got, err)
+			}
+		}
+	})
+}
+
+func (w *world) copySubscribed(cache *Cache, b Brokers, key fsm.DeviceKey, filters ...string) Report {
+	var subscriptions []fsm.Subscription
+	for _, filter := range filters {
+		subscriptions = append(subscriptions, fsm.Subscription{Filter: filter})
+	}
+	c := NewCopy(w.Tables.Tables, fsm.SessionOwner{Key: key}, placeOf(west), placeOf(east), subscriptions)
+	c.Cache = cache
+	return c.Run(w.t.Context(), b)
+}
+
+func TestSharedTopicsAreCopiedButNeverReplaced(t *testing.T) {
+	simulate(t, quirks{}, func(w *world) {
+		w.Bind("other", "west", "n")
+		w.brokers[west].values = values{
+			"garden/config": "1", "garden/limit": "1", "devices/all/config": "1", "devices/other/config": "1", "house/a": "1",
+		}
+		w.brokers[east].values["garden/limit"] = "2"
+		r := w.copySubscribed(nil, w.store, "pump", "garden/#", "devices/all/config", "devices/other/config", "#")
+		if r.Outcome != fsm.RetainedConflict || !slices.Equal(r.Conflicts, []string{"garden/limit", "#"}) {
+			w.t.Errorf("%+v", r)
+		}
+		want := func(prefix, want string) {
+			w.t.Helper()
+			if got := fmt.Sprint(w.brokers[east].listValues(prefix)); got != want {
+				w.t.Errorf("the new broker has %s, want %s", got, want)
+			}
+		}
+		want("garden/", "map[garden/config:1 garden/limit:2]")
+		want("devices/", "map[devices/all/config:1]")
+		want("house/", "map[]")
+
+		w.brokers[east].change(func() { delete(w.brokers[east].values, "garden/config") })
+		w.copySubscribed(nil, w.store, "next", "garden/config")
+		want("garden/", "map[garden/limit:2]")
+	})
+}
+
+func TestHiddenSharedTopicsAreReportedAndKept(t *testing.T) {
+	for _, broker := range []int{west, east} {
+		simulate(t, quirks{}, func(w *world) {
+			w.brokers[west].values["t/config"], w.brokers[east].values["t/config"] = "1", "2"
+			w.brokers[broker].allowed = []string{"devices/", ownTopics}
+			r := w.copySubscribed(nil, w.store, "pump", "t/config")
+			if got := w.brokers[east].listValues("t/"); r.Outcome != fsm.RetainedConflict || got["t/config"] != "2" {
+				w.t.Errorf("%+v, and the new broker has %v", r, got)
+			}
+		})
+	}
+}
+
+type counting struct {
+	*Store
+	exchanges atomic.Int32
+}
+
+func (c *counting) Exchange(ctx context.Context, at fsm.Place, r Request) (Listing, error) {
+	c.exchanges.Add(1)
+	return c.Store.Exchange(ctx, at, r)
+}
+
+func TestDevicesShareTheQuestionsThatAreTheSame(t *testing.T) {
+	simulate(t, quirks{}, func(w *world) {
+		w.brokers[west].values["garden/config"] = "1"
+		cache, b := &Cache{}, &counting{Store: w.store}
+		w.copySubscribed(cache, b, "first", "garden/config")
+		b.exchanges.Store(0)
+		if r := w.copySubscribed(cache, b, "second", "garden/config"); r.Outcome != fsm.RetainedCopied {
+			w.t.Errorf("%+v", r)
+		}
+		if n := b.exchanges.Load(); n != 2 {
+			w.t.Errorf("a device without values costs %d round trips, want one for each broker", n)
+		}
+	})
+}
