@@ -32,12 +32,22 @@ type SessionChange struct {
 	Outcome  CarryOutcome    `cbor:"10,keyasint,omitempty"`
 	Retained RetainedOutcome `cbor:"11,keyasint,omitempty"`
 	Outdated []byte          `cbor:"12,keyasint,omitempty"` // with RetainedFailed
+	// From is where the gateway's tables had the session when the device connected. If a third place has it by now, the
+	// gateway acted on outdated tables, and the change does nothing. Zero sets no condition. It needs Level7.
+	//
+	// Without Connect, CarryRefused for Left equal to From says that the session stays there for that reason.
+	From Place `cbor:"13,keyasint,omitzero"`
 }
 
 // Kind implements Command.
 func (*NoteSessions) Kind() Kind { return KindNoteSessions }
 
-func (*NoteSessions) features() Features { return FeaturesFourth }
+func (c *NoteSessions) features() Features {
+	if slices.ContainsFunc(c.Changes, func(change SessionChange) bool { return change.From != Place{} }) {
+		return Level7
+	}
+	return FeaturesFourth
+}
 
 // Validate implements Command.
 func (c *NoteSessions) Validate() error {
@@ -72,6 +82,9 @@ func (c *SessionChange) Validate() error {
 func (c *SessionChange) Size() int {
 	const perChange, perFilter = 96, 16
 	size := perChange + len(c.Owner.Key) + len(c.Owner.ClientID) + len(c.Outdated)
+	if c.From != (Place{}) {
+		size += perFilter
+	}
 	for _, s := range c.Subscribe {
 		size += perFilter + len(s.Filter)
 	}
@@ -127,6 +140,12 @@ func (t *Topology) editSession(devices *deviceTable, c *SessionChange) (e sessio
 	}
 	e.row, e.session = r, t.sessionAt(&r, slot)
 	s, home := &e.session, r.homeAt(slot)
+	if c.From != (Place{}) && s.At != (Place{}) && !t.SharesSessions(s.At, c.From) && !t.SharesSessions(s.At, c.At) {
+		return e, true
+	}
+	if !c.Connect && c.Outcome == CarryRefused && c.From == c.Left && t.SharesSessions(s.At, c.From) {
+		s.phase = phaseRefused
+	}
 	exists, noted := t.byID[c.At.Cluster] != nil && t.knowsPlace(c.At), t.CarriesFrom(c.At.Cluster, home.Cluster)
 	if c.Connect && exists && (noted || !s.isEmpty()) {
 		t.switchSession(s, c.At, home)
@@ -161,8 +180,10 @@ func (t *Topology) switchSession(s *StoredSession, to, home Place) {
 		if s.At.Cluster != to.Cluster || to == home { // any other node that shares sessions is not worth a write
 			s.At = to
 		}
-		if s.phase == phaseDue && t.SharesSessions(to, home) {
+		if s.isDue() && t.SharesSessions(to, home) {
 			s.phase = phaseSettled
+		} else if s.isDue() {
+			s.phase = phaseDue
 		}
 	default:
 		left := LeftPlace{Place: s.At, Outcome: CarryStarted}
@@ -208,14 +229,16 @@ func (t *Topology) keepSessions(old, r *row, revert MoveID) {
 		bound := home.Node != 0 && revert == 0 && (was.Cluster == home.Cluster || s.At == home)
 		switch {
 		case t.SharesSessions(s.At, home):
-			if s.phase == phaseDue || !bound {
+			if s.isDue() || !bound {
 				s.phase = phaseSettled
 			}
 			if bound || s.At.Cluster != home.Cluster {
 				s.At = home
 			}
 		case t.CarriesFrom(s.At.Cluster, was.Cluster):
-			s.phase = phaseDue
+			if !bound || s.phase != phaseRefused {
+				s.phase = phaseDue
+			}
 		default:
 			s = StoredSession{Left: s.Left}
 		}

@@ -41,6 +41,7 @@ type StoredSession struct {
 	Clean    bool        // the session ends with its connection, so only retained messages are at At
 	Complete bool        // all its subscriptions are known
 	Left     []LeftPlace // oldest first
+	Presumed bool        // no gateway has seen the device at At
 
 	set     setID
 	serials serials
@@ -56,7 +57,13 @@ const (
 	phaseSettled  sessionPhase = 0 // it did not have to follow
 	phaseDue      sessionPhase = 1 // it follows at the next CONNECT
 	phaseSwitched sessionPhase = 2 // it has followed, and the last of Left says how that went
+	phaseRefused  sessionPhase = 3 // it is due, but its broker refused the last login that arrived elsewhere; Level7
 )
+
+func (s *StoredSession) isDue() bool { return s.phase == phaseDue || s.phase == phaseRefused }
+
+// IsWithheld reports whether the session stays at At because that broker refused the last login that arrived elsewhere.
+func (s *StoredSession) IsWithheld() bool { return s.phase == phaseRefused }
 
 // CarriesSessions reports whether any cluster carries sessions.
 func (t *Topology) CarriesSessions() bool { return t.carrying > 0 }
@@ -173,7 +180,7 @@ func (t *Topology) sessionAt(r *row, slot int) StoredSession {
 	if s.At.Cluster == 0 {
 		home := r.homeAt(slot)
 		if c := t.byID[home.Cluster]; c != nil && c.Spec.CarrySessions && (home.Node != 0 || c.Spec.NotSticky) {
-			s.At = home
+			s.At, s.Presumed = home, true
 		}
 	}
 	return s
@@ -232,6 +239,8 @@ func (t *Tables) SessionSources(key DeviceKey, tenant Tenant, to Place) (sources
 func (s *StoredSession) Outcome() (CarryOutcome, RetainedOutcome) {
 	last := LeftPlace{Outcome: CarryNotNeeded}
 	switch {
+	case s.phase == phaseRefused:
+		return CarryRefused, 0
 	case s.phase == phaseDue && !s.Clean:
 		return CarryDue, 0
 	case s.phase == phaseDue:

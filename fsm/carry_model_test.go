@@ -23,6 +23,9 @@ func (o operator) makeNoteSessions() Command {
 			Left:        o.pickPlace(), Outcome: orZero(o, CarryDone, CarryRefused), Retained: orZero(o, RetainedFailed),
 			Outdated: orZero(o, []byte("\xff123")),
 		})
+		if c := &note.Changes[len(note.Changes)-1]; o.tables.Topology().Features >= Level7 {
+			c.From = orZero(o, c.Left)
+		}
 	}
 	return note
 }

@@ -74,7 +74,10 @@ func readSessionList(b *bufio.Reader) (sessionList, error) {
 func (p *pinned) fitsSessions(r *row) bool {
 	sessions := r.sessions.decode()
 	for _, s := range sessions {
-		if _, ok := p.devices.sessions.findSet(s.set); !ok || !p.topo.knowsPlace(s.At) || s.phase > phaseSwitched {
+		if _, ok := p.devices.sessions.findSet(s.set); !ok || !p.topo.knowsPlace(s.At) {
+			return false
+		}
+		if s.phase == phaseRefused && p.topo.Features < Level7 {
 			return false
 		}
 		for _, l := range s.Left {

@@ -31,6 +31,7 @@ func (g *Gateway) CloseDetached(ctx context.Context, perSecond int) {
 }
 
 func (g *Gateway) hurryPending() {
+	g.carrier.Hurry()
 	for _, ls := range g.loops {
 		ls.loop.Post(ls.hurry)
 	}

@@ -2,8 +2,9 @@
 //
 // A listener calls [Carrier.Attach] when a broker, the target, has accepted a device. The carrier then notes the
 // device's subscriptions (notes.go). If the session is at another broker, a source, it also starts a transfer
-// (transfer.go): it subscribes at the target (restore.go), drains and deletes the old session (source.go, proof.go),
-// and shows both brokers to the relay as one (layer.go, merge.go).
+// (transfer.go). That resumes the old session (source.go), subscribes at the target (restore.go), answers the device
+// (greeting.go), switches the publishes (switch.go), and drains and deletes the old session (drain.go, proof.go). It
+// shows both brokers to the relay as one (layer.go, merge.go).
 //
 // The package stores neither messages nor credentials, and acknowledges no queued message in the device's place.
 // Everything about one device runs on its event loop. DESIGN.md has the reasons.
@@ -35,27 +36,6 @@ type Ledger interface {
 	Switch(ctx context.Context, change fsm.SessionChange) error
 }
 
-// timing holds the waits of a transfer. Only tests change them.
-type timing struct {
-	tick       time.Duration // between two looks at the other waits
-	greeting   time.Duration // the device's CONNACK waits for that of a source
-	slow       time.Duration // the device waits for a silent broker or for the switch
-	giveUp     time.Duration // a source may be silent; TCP needs that long to get through a full accept queue
-	ack        time.Duration // the device may leave all messages of a source unacknowledged
-	hold       time.Duration // newer messages wait for the queue, in total
-	pause      time.Duration // of silence before the marker
-	settle     time.Duration // for a device's first packets, and for a source's last messages
-	redelivery time.Duration // NATS takes to resend an unacknowledged message, with a margin
-}
-
-func defaultTiming() timing {
-	return timing{
-		tick: 50 * time.Millisecond, greeting: 250 * time.Millisecond, slow: 3 * time.Second, giveUp: 45 * time.Second,
-		ack: 30 * time.Second, hold: 5 * time.Minute, pause: 100 * time.Millisecond, settle: time.Second,
-		redelivery: 35 * time.Second,
-	}
-}
-
 // Carrier serves all devices of a gateway.
 type Carrier struct {
 	tables   *fsm.Tables
@@ -64,6 +44,8 @@ type Carrier struct {
 	log      *slog.Logger
 	timing   timing
 	strikes  strikes
+	places   places
+	hurried  atomic.Pointer[time.Time] // see Hurry
 	running  atomic.Int64
 	messages atomic.Uint64
 
@@ -87,6 +69,15 @@ func (c *Carrier) Close() {
 
 // Enabled reports whether any cluster carries sessions. If none does, the caller skips Attach.
 func (c *Carrier) Enabled() bool { return c.ledger != nil && c.tables.Topology().CarriesSessions() }
+
+// Hurry ends the transfers that only wait, because their sessions are about to leave this process. It lasts a minute.
+func (c *Carrier) Hurry() { c.hurried.Store(new(time.Now())) }
+
+// IsCarrying reports whether a transfer is running on a connection to a broker. Call it on the connection's event loop.
+func IsCarrying(target *event.Conn) bool {
+	l, ok := target.Lower().(*layer)
+	return ok && !l.t.finished
+}
 
 // Running returns the number of transfers in progress.
 func (c *Carrier) Running() int { return int(c.running.Load()) }
@@ -124,12 +115,14 @@ func (c *Carrier) Attach(a Arrival, pair *relay.Pair, answer []byte) []byte {
 		return answer
 	}
 	n := &notes{ledger: c.ledger, owner: a.Owner, at: a.At, version: connect.Version}
-	arrived := fsm.SessionChange{Connect: true, Clean: !isPersistent(&connect, &connack)}
-	if watched && !arrived.Clean {
+	arrived := fsm.SessionChange{Connect: true, Clean: !isPersistent(&connect, &connack), From: stored.At}
+	from := c.tables.SessionSources(a.Owner.Key, a.Owner.Tenant, a.At)
+	if watched && !arrived.Clean || len(from) > 0 {
 		pair.Tally = pair.Tally.WithTap(n)
 	}
+	c.places.noteAnswer(a.At)
 	// A device can be in the middle of a packet only after enhanced authentication. Its old session then waits.
-	if from := c.tables.SessionSources(a.Owner.Key, a.Owner.Tenant, a.At); len(from) > 0 && pair.Framer.AtBoundary() {
+	if len(from) > 0 && pair.Framer.AtBoundary() {
 		t := &transfer{
 			carrier: c, arrival: a, connect: connect, notes: n, arrived: arrived, resumed: connack.SessionPresent,
 		}

@@ -3,6 +3,7 @@ package carry
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
@@ -13,10 +14,12 @@ import (
 func TestOldBrokerIsDown(t *testing.T) {
 	forVersions(t, 1, func(w *world) {
 		w.tables.Write(&fsm.UpdateNodes{Cluster: "west", Upsert: []fsm.NodeChange{tables.Up("n", "127.0.0.1:1")}})
+		w.shorten(&w.carrier.timing.outage)
 		device, east := w.arrive("east", false)
 		east.grant(1)
 		east.send(w.message(1, 1, "new"))
 		device.expect(w.connack(true, 0), w.message(1, 1, "new"))
+		w.carrier.Hurry()
 		w.expectOutcome("west", fsm.CarryUnreachable)
 		w.awaitPlainRelay()
 	})
@@ -24,7 +27,7 @@ func TestOldBrokerIsDown(t *testing.T) {
 
 func TestOldBrokerIsSlow(t *testing.T) {
 	forVersions(t, 1, func(w *world) {
-		w.shorten(&w.carrier.timing.greeting)
+		w.shorten(&w.carrier.timing.login)
 		device, east := w.arrive("east", false)
 		east.grant(1)
 		w.resume("west")
@@ -33,6 +36,7 @@ func TestOldBrokerIsSlow(t *testing.T) {
 		w.shorten(&w.carrier.timing.slow)
 		device.expect(w.message(1, 1, "new"))
 		w.shorten(&w.carrier.timing.giveUp)
+		w.shorten(&w.carrier.timing.lifetime)
 		w.expectOutcome("west", fsm.CarryUnreachable)
 	})
 }
@@ -46,20 +50,49 @@ func TestRetryHoldsMessagesOnlyBriefly(t *testing.T) {
 	device.expect(w.connack(true, 0), w.message(1, 1, "new"))
 }
 
-func TestRefusalIsRetriedAtTheNextConnect(t *testing.T) {
-	w := newWorld(t, mqtt.V311, 1)
-	device, east := w.arrive("east", false)
-	east.grant(1)
-	w.resume("west").send(w.connack(false, 5))
-	device.expect(w.connack(true, 0))
-	w.expectOutcome("west", fsm.CarryRefused)
+func TestOldBrokerReturns(t *testing.T) {
+	forVersions(t, 1, func(w *world) {
+		w.shorten(&w.carrier.timing.retry)
+		device, east := w.arrive("east", false)
+		w.resume("west").close()
+		east.grant(1)
+		east.send(w.message(0, 0, "new"))
+		device.expect(w.connack(true, 0))
+		west := w.resume("west")
+		west.send(w.connack(true, 0), w.message(0, 0, "old"))
+		device.expect(w.message(0, 0, "old"))
+		west.takeMarker()
+		west.close() // it restarts
+		west = w.resume("west")
+		west.send(w.connack(true, 0), w.message(0, 0, "less old"))
+		w.finishDrain(west)
+		device.expect(w.message(0, 0, "less old"), w.message(0, 0, "new"))
+		w.expectOutcome("west", fsm.CarryDone)
+		w.awaitPlainRelay()
+	})
+}
 
-	device, _ = w.arrive("east", true)
-	west := w.resume("west")
-	west.send(w.connack(true, 0), w.message(0, 0, "old"))
-	device.expect(w.connack(true, 0), w.message(0, 0, "old"))
-	w.finishDrain(west)
-	w.expectOutcome("west", fsm.CarryDone)
+func TestRetryLeavesADeviceThatHasReturned(t *testing.T) {
+	w := newWorld(t, mqtt.V311, 1)
+	w.shorten(&w.carrier.timing.retry)
+	_, _, west := w.beginMove()
+	west.takeMarker()
+	w.Note(fsm.SessionChange{Owner: pump, At: w.place("west"), Connect: true}, nil)
+	west.close() // taken over
+	await.True(t, "the end of the transfer", func() bool { return w.carrier.Running() == 0 })
+}
+
+func TestOneTransferTriesADeadBroker(t *testing.T) {
+	var p places
+	at, now := fsm.Place{Cluster: 1}, time.Now()
+	p.noteFailure(at, now)
+	now = now.Add(time.Second)
+	if !p.admitRetry(at, now, time.Second) || p.admitRetry(at, now, time.Second) {
+		t.Error("not exactly one retry in a pause")
+	}
+	if p.noteAnswer(at); !p.admitRetry(at, now, time.Second) {
+		t.Error("no retry after the broker has answered")
+	}
 }
 
 // In each case the old broker must get a plain DISCONNECT: no acknowledgement and no deletion.
@@ -134,9 +167,9 @@ func TestSwitchIsRetried(t *testing.T) {
 	w.unconfirmed.Store(true)
 	w.carrier.timing.slow = soon
 	_, east := w.arrive("east", false)
-	east.grant(1)
 	west := w.resume("west")
 	west.send(w.connack(true, 0))
+	east.grant(1)
 	await.True(t, "a failed switch", func() bool {
 		left := w.tables.StoredSession(pump.Key, pump.Tenant).Left
 		return len(left) == 1 && left[0].Outcome == fsm.CarryUnconfirmed
@@ -175,8 +208,8 @@ func TestCleanStartDeletesTheOldSession(t *testing.T) {
 	forVersions(t, 1, func(w *world) {
 		w.connect.CleanStart = true
 		device, _ := w.arrive("east", false)
-		device.expect(w.connack(false, 0))
 		w.expectCleanStart("west")
+		device.expect(w.connack(false, 0))
 		w.expectOutcome("west", fsm.CarryCleanStart)
 		if subs, _ := w.tables.Subscriptions(pump); len(subs) > 0 {
 			w.Errorf("still noted: %v", subs)
@@ -193,49 +226,37 @@ func TestEnhancedAuthenticationIsNotReplayed(t *testing.T) {
 	w.expectOutcome("west", fsm.CarryEnhancedAuth)
 }
 
-func TestSessionPresentTellsOfALoss(t *testing.T) {
-	for _, want := range []fsm.CarryOutcome{fsm.CarryUnknownSubscriptions, fsm.CarryFilterDenied, fsm.CarryNoSession} {
-		t.Run(want.String(), func(t *testing.T) {
-			forVersions(t, 1, func(w *world) {
-				unknown := want == fsm.CarryUnknownSubscriptions
-				w.Note(fsm.SessionChange{Owner: pump, At: w.place("west"), Incomplete: unknown}, nil)
-				device, east := w.arrive("east", false)
-				east.grant(map[fsm.CarryOutcome]byte{fsm.CarryFilterDenied: 0x80}[want])
-				west := w.resume("west")
-				west.send(w.connack(want != fsm.CarryNoSession, 0))
-				device.expect(w.connack(false, 0))
-				w.finishDrain(west)
-				w.expectOutcome("west", want)
-			})
-		})
-	}
-}
-
 func TestTargetClosesOnAFilter(t *testing.T) {
 	w := newWorld(t, mqtt.V311, 1)
 	for range maxStrikes {
 		device, east := w.arrive("east", false)
+		west := w.resume("west")
+		west.send(w.connack(true, 0))
 		east.next()
 		east.close()
 		device.expect(nil)
+		west.expect(disconnect)
+		west.close()
 	}
 	device, _ := w.arrive("east", true)
 	west := w.resume("west")
 	west.send(w.connack(true, 0))
 	device.expect(w.connack(false, 0))
+	device.expectNothing()
 	w.finishDrain(west)
 	w.expectOutcome("west", fsm.CarryFilterDenied)
 }
 
 func TestBrokersThatShareSessionsUndeclared(t *testing.T) {
 	w := newWorld(t, mqtt.V311, 1)
+	w.carrier.timing.login, w.carrier.timing.greeting = soon, soon
 	for i := range maxStrikes {
 		device, east := w.arrive("east", true)
-		if east.frozen.Store(true); i == 0 {
+		east.frozen.Store(true)
+		west := w.resume("west")
+		if west.send(w.connack(true, 0)); i == 0 {
 			east.grant(1)
 		}
-		west := w.resume("west")
-		west.send(w.connack(true, 0))
 		west.returnMarker(west.takeMarker())
 		east.close() // taken over
 		device.expect(w.connack(true, 0), nil)

@@ -21,6 +21,7 @@ type layer struct {
 	connack    []byte // until the device gets it
 	fromTarget splitter
 	target     feed
+	received   int   // messages of the target
 	paused     bool  // the target was not read to the end
 	err        error // why the stream to the device ends
 	kicked     bool  // the target closed although the device had not left
@@ -44,6 +45,7 @@ func newLayer(t *transfer, conn *event.Conn, connack []byte) *layer {
 	}
 	l.target.send = func(b []byte) { l.toTarget = append(l.toTarget, b...) }
 	l.feeds = append(l.feeds, &l.target)
+	l.order = l.feeds
 	conn.Wrap(l)
 	return l
 }
@@ -56,6 +58,7 @@ func (l *layer) greet(present bool) {
 	mqtt.SetSessionPresent(l.connack, present)
 	l.out, l.connack = l.connack, nil
 	l.passEarly()
+	l.heard = false // the device sent those packets without its CONNACK
 }
 
 // Read implements event.Stream.
@@ -107,6 +110,9 @@ func (l *layer) readTarget(buffer []byte) {
 func (l *layer) takeFromTarget(chunk []byte) { l.err = l.fromTarget.split(chunk, l.routeFromTarget) }
 
 func (l *layer) routeFromTarget(p piece) {
+	if p.kind == mqtt.PUBLISH || p.kind == mqtt.PUBREL {
+		l.received++
+	}
 	if p.kind != 0 {
 		l.hiding = p.kind == mqtt.PUBLISH && l.hideMessage(p)
 	}

@@ -16,6 +16,7 @@ var errCutShort = errors.New("the old broker closed in the middle of a message")
 // while the device has its identifier open for another broker.
 type merger struct {
 	feeds  []*feed // oldest session first, the target last
+	order  []*feed // those that may deliver now, in their order; usually all
 	window int     // the device's Receive Maximum
 	out    []byte  // ready for the device
 	urgent []byte  // whole packets that overtake the feeds
@@ -91,7 +92,7 @@ func (m *merger) fill(now time.Time, limit int) (carried int, err error) {
 
 // chooseFeed returns the feed whose first packet may go to the device now, or nil.
 func (m *merger) chooseFeed() *feed {
-	for _, f := range m.feeds {
+	for _, f := range m.order {
 		if len(f.queue) > 0 {
 			id := f.queue[0].id
 			hasRoom := len(m.open) < m.window || len(m.open) == f.open // one broker alone keeps the limit itself

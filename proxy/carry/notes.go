@@ -26,7 +26,8 @@ type notes struct {
 	// does, so the set stays until the device subscribes again.
 	resetDue bool
 	asked    *requests // nil while no request is open
-	before   func()    // called before a change is recorded; may be nil
+	// admit, if set, is asked whether to record a change. A transfer sets it until it has recorded the device's arrival.
+	admit func(*fsm.SessionChange) bool
 }
 
 // requests are packets that are incomplete or not answered yet.
@@ -116,8 +117,8 @@ func (n *notes) matchAnswer(packet []byte) {
 }
 
 func (n *notes) record(change fsm.SessionChange) {
-	if n.before != nil {
-		n.before()
+	if n.admit != nil && !n.admit(&change) {
+		return
 	}
 	n.resetDue = n.resetDue && !change.Incomplete // a reset would call the set complete
 	change.Owner, change.At = n.owner, n.at

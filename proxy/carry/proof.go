@@ -31,30 +31,43 @@ const (
 	pinging     proofStage = iota // until a round is quiet
 	subscribing                   // to the marker's topic
 	marking                       // until the marker returns
+	echoing                       // until it returns a second time
 	marked
 )
 
-// proof finds out when the queue of a source is empty, for which MQTT has no packet. It has two means:
+// proof finds out when a source has delivered all that was queued at the switch, for which MQTT has no packet. It has
+// two means:
 //
-//   - A round is a PINGREQ and its answer. It is quiet if it began after the switch with all messages acknowledged, and
-//     brought none. That is proof where one process serves both the queue and the connection, as in EMQX and Mosquitto.
+//   - A round is a PINGREQ and its answer. It is quiet if it began while the broker was free to send, and brought no
+//     message. That is proof where one process serves both the queue and the connection, as in EMQX and Mosquitto.
 //   - A marker is a message to the session itself, which queues behind all others. RabbitMQ and NATS need it. They are
 //     recognised by granting no QoS 2. It follows a quiet round, because it could push a message out of a full queue.
+//
+// NATS resends unacknowledged messages after a wait that its operator chooses. So the proof leaves the marker
+// unacknowledged there: when it comes again, all earlier messages have come again too.
+//
+// A group topic can keep a session busy for ever. Its messages reach the target too, so the source is ignored once the
+// proof is sealed.
 type proof struct {
 	source  *source
 	stage   proofStage
 	since   time.Time // of the stage
 	drained bool      // newer messages need not wait any longer
+	sealed  bool      // further messages are not delivered
 
 	pingPause   time.Duration // keeps the connection alive
 	pinged      time.Time     // when the last round began
 	awaited     bool          // its answer is due
 	quiet       bool          // so far
+	counts      bool          // it began after the switch
 	lastMessage time.Time
+	freed       bool // the broker has been sent an acknowledgement since then, so its window has room
+	owed        int  // acknowledgements for the messages that were open when the stage began
 
 	topic, nonce []byte
 	needsMarker  bool
 	resendsLate  bool // the broker may be NATS
+	refused      bool // it has refused the marker's filter
 }
 
 func (p *proof) begin(keepAlive uint16) {
@@ -65,13 +78,23 @@ func (p *proof) begin(keepAlive uint16) {
 	}
 }
 
-func (p *proof) enter(stage proofStage) { p.stage, p.since = stage, p.source.t.loop.Now() }
+func (p *proof) enter(stage proofStage) {
+	p.stage, p.since, p.owed = stage, p.source.t.loop.Now(), p.source.feed.open
+}
 
-// takePacket sees every packet of the source, and reports whether it was meant for the proof.
+func (p *proof) noteAck(kind mqtt.PacketType) {
+	if kind == mqtt.PUBACK || kind == mqtt.PUBCOMP {
+		p.freed, p.owed = true, p.owed-1
+	}
+}
+
+// takePacket sees every packet of the source, and reports whether it is kept from the device.
 func (p *proof) takePacket(in piece) bool {
-	s := p.source
+	if p.sealed && (in.kind == mqtt.PUBLISH || in.kind == 0) {
+		return true
+	}
 	if in.kind == mqtt.PUBLISH || in.kind == mqtt.PUBREL || in.kind == 0 {
-		p.quiet, p.lastMessage = false, s.t.loop.Now()
+		p.quiet, p.freed, p.lastMessage = false, false, p.source.t.loop.Now()
 	}
 	switch {
 	case in.more:
@@ -81,20 +104,31 @@ func (p *proof) takePacket(in piece) bool {
 	case in.kind == mqtt.SUBACK:
 		p.takeSuback(in.data)
 	case in.kind == mqtt.PUBLISH:
-		head, _ := mqtt.ParsePublishHead(in.data)
-		if !isMarker(head.Topic) || in.qos == 2 {
-			return false
-		}
-		if in.qos == 1 {
-			s.link.send(mqtt.AppendAck(nil, mqtt.PUBACK, in.id))
-		}
-		// A marker with QoS 0 may overtake the queue, and one with another nonce is from an earlier attempt.
-		if p.stage == marking && in.qos == 1 && bytes.HasSuffix(head.Payload, p.nonce) {
-			p.enter(marked)
-		}
+		return p.takeMarker(in)
 	default:
 		return false
 	}
+	return true
+}
+
+// takeMarker reports whether a message is a marker.
+func (p *proof) takeMarker(in piece) bool {
+	head, _ := mqtt.ParsePublishHead(in.data)
+	if !isMarker(head.Topic) || in.qos == 2 {
+		return false
+	}
+	// A marker with QoS 0 may overtake the queue, and one with another nonce is from an earlier attempt.
+	if in.qos == 0 {
+		return true
+	}
+	if p.nonce != nil && bytes.HasSuffix(head.Payload, p.nonce) {
+		if p.stage == marking && p.resendsLate {
+			p.enter(echoing)
+			return true
+		}
+		p.enter(marked)
+	}
+	p.source.passAck(mqtt.AppendAck(nil, mqtt.PUBACK, in.id))
 	return true
 }
 
@@ -107,9 +141,10 @@ func (p *proof) takeSuback(packet []byte) {
 		p.resendsLate = refused
 	case id != idMarkerFilter || p.stage != subscribing:
 	case refused:
+		p.refused = true
 		p.enter(marking)
 	default:
-		p.needsMarker, p.nonce = codes[0] < 2, []byte(rand.Text())
+		p.needsMarker, p.nonce = codes[0] < 2 || p.resendsLate, []byte(rand.Text())
 		marker := mqtt.Publish{Topic: p.topic, Payload: p.nonce, QoS: 1, ID: idMarker}
 		s.link.send(mqtt.AppendPublish(nil, s.t.connect.Version, marker))
 		p.quiet = false
@@ -119,18 +154,20 @@ func (p *proof) takeSuback(packet []byte) {
 
 // advance sends the packets that are due.
 func (p *proof) advance() {
-	s, t := p.source, p.source.t
-	waits, idle := &t.carrier.timing, t.switched && s.feed.isIdle() && s.link.in.atBoundary()
+	s, t, waits := p.source, p.source.t, &p.source.t.carrier.timing
+	if p.refused && p.resendsLate { // access rules refuse both filters at any broker
+		speaksV5, _ := s.askDialect()
+		p.resendsLate = !speaksV5
+	}
 	if p.awaited {
 		return
 	}
-	// Without a marker, the last round must follow the silence. A frozen broker is silent too.
-	stale := p.stage == marking && t.hasPassed(waits.settle, p.lastMessage) && !p.followsSilence()
+	ready := p.isBrokerFree()
 	switch {
-	case idle && (!p.quiet || stale), t.hasPassed(p.pingPause, p.pinged):
-		p.awaited, p.quiet, p.pinged = true, idle, t.loop.Now()
+	case ready && p.needsRound(), t.hasPassed(p.pingPause, p.pinged):
+		p.awaited, p.quiet, p.counts, p.pinged = true, ready, t.isSwitched(), t.loop.Now()
 		s.link.send(mqtt.AppendPing(nil))
-	case !idle:
+	case !ready || !p.isQuiet():
 	case p.stage == pinging && s.link.cluster.Spec.Driver == fsm.DriverEMQX:
 		// EMQX needs no marker, and can be set to disconnect a client that tries a forbidden topic.
 		p.enter(marking)
@@ -139,8 +176,37 @@ func (p *proof) advance() {
 	case p.stage == marking && !p.needsMarker:
 		p.drained = true
 	}
-	p.drained = p.drained || p.stage == marked && len(s.feed.queue) == 0
+	p.drained = p.drained || p.stage >= echoing && len(s.feed.queue) == 0
+	p.sealed = p.sealed || p.isConclusive()
 }
+
+// isBrokerFree reports whether the broker would send a message if it had one. Usually all must be acknowledged. Under
+// steady traffic that may never be so, and room for one message is enough.
+func (p *proof) isBrokerFree() bool {
+	s, t := p.source, p.source.t
+	if len(s.feed.queue) > 0 || !s.link.in.atBoundary() {
+		return false
+	}
+	return s.feed.open == 0 || p.freed && t.hasPassed(t.carrier.timing.slow, t.switched)
+}
+
+func (p *proof) isQuiet() bool { return p.quiet && p.counts && !p.awaited }
+
+// needsRound reports whether a new round could show more than the last one did.
+func (p *proof) needsRound() bool {
+	s, t, waits := p.source, p.source.t, &p.source.t.carrier.timing
+	switch {
+	case p.sealed, s.feed.open > 0 && !t.hasPassed(waits.tick, p.pinged):
+		return false
+	case !t.isSwitched():
+		return s != t.holder && !p.quiet && t.hasPassed(waits.tick, s.since)
+	}
+	// Without a marker, the last round must follow the silence. A frozen broker is silent too.
+	return !p.isQuiet() || p.stage == marking && t.hasPassed(waits.settle, p.lastMessage) && !p.followsSilence()
+}
+
+// looksEmpty reports whether the last round was quiet, be it before the switch.
+func (p *proof) looksEmpty() bool { return p.quiet && !p.awaited }
 
 func (p *proof) subscribeToMarker() {
 	s, v := p.source, p.source.t.connect.Version
@@ -167,14 +233,25 @@ func (p *proof) isSilentFor(d time.Duration) bool {
 	return p.awaited && t.hasPassed(d, p.pinged) || owed && t.hasPassed(d, p.since)
 }
 
-// isComplete reports whether the session may be deleted now. The device has then also had time to send its PUBRELs.
-func (p *proof) isComplete() bool {
-	s, t := p.source, p.source.t
-	switch waits := &t.carrier.timing; {
-	case !p.drained, !p.quiet, p.awaited, !s.link.in.atBoundary(), !t.hasPassed(waits.settle, p.since):
+// isConclusive reports whether the broker has sent all that it had at the switch. The device has then also had time to
+// send its PUBRELs.
+func (p *proof) isConclusive() bool {
+	s, t, waits := p.source, p.source.t, &p.source.t.carrier.timing
+	switch {
+	case !p.drained, !p.isQuiet(), !s.link.in.atBoundary(), !t.hasPassed(waits.settle, p.since):
 		return false
-	case p.resendsLate && p.pinged.Sub(s.since) < waits.redelivery:
+	case p.stage == marked:
+		return true
+	case p.resendsLate:
 		return false
 	}
-	return p.stage == marked || p.followsSilence()
+	// If the silence never comes, a second quiet round counts. Rounds prove nothing at ActiveMQ, which denies sessions.
+	steady := p.pinged.Sub(p.since) >= waits.slow && p.owed <= 0 && (!s.denies || s.question.speaksV5)
+	return p.followsSilence() || steady
 }
+
+// isHopeless reports whether no proof can come.
+func (p *proof) isHopeless() bool { return p.refused && p.resendsLate && p.source.question.answered }
+
+// isComplete reports whether the session may be deleted now.
+func (p *proof) isComplete() bool { return p.sealed && p.source.feed.isIdle() }

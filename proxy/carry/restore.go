@@ -23,6 +23,7 @@ type restore struct {
 	complete bool // all subscriptions of the old session are known
 	denied   bool // the target has refused one
 	qos2     bool // the old session may deliver with QoS 2
+	doubted  bool // a source has ended before it delivered all
 }
 
 type sentFilter struct {
@@ -33,11 +34,12 @@ type sentFilter struct {
 // subscribeAtTarget sends one SUBSCRIBE for each filter. A broker that closes on a denied filter thus shows which one.
 func (t *transfer) subscribeAtTarget(subs []fsm.Subscription, complete bool) {
 	r := &t.restore
-	if t.connect.CleanStart {
+	if t.connect.CleanStart || t.hasSessionExpired() {
 		r.complete = true
 		return
 	}
 	r.qos2 = !complete || slices.ContainsFunc(subs, func(s fsm.Subscription) bool { return s.Options&optionQoS == 2 })
+	t.doubtIdentifiers()
 	if r.complete = complete || r.inPlace; r.inPlace {
 		return
 	}
@@ -50,6 +52,19 @@ func (t *transfer) subscribeAtTarget(subs []fsm.Subscription, complete bool) {
 		r.waiting = append(r.waiting, sentFilter{sub, id})
 		f := mqtt.Filter{Filter: sub.Filter, Options: sub.Options&^optionRetainHandling | optionNoRetained, ID: sub.ID}
 		t.layer.inject(mqtt.AppendFilter(nil, t.connect.Version, id, f))
+	}
+}
+
+// hasSessionExpired reports whether no broker has a session of the device. Its subscriptions have then ended too.
+func (t *transfer) hasSessionExpired() bool {
+	return !t.resumed && t.holder != nil && t.holder.hasExpired() &&
+		!slices.ContainsFunc(t.sources, func(s *source) bool { return !s.absent })
+}
+
+// doubtIdentifiers protects QoS 2 messages from identifiers that the device may still hold for a source.
+func (t *transfer) doubtIdentifiers() {
+	if t.restore.qos2 && t.restore.doubted {
+		t.layer.doubtAll()
 	}
 }
 

@@ -11,13 +11,9 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
-const (
-	maxTick       = 500 * time.Millisecond // short enough for a keep alive of one second
-	maxRetryPause = 30 * time.Second
-)
-
-// transfer carries the session of one device during one connection. It takes the steps in their order: prepare,
-// subscribe at the target, switch, drain, delete. Events only change state; advance then takes the steps that are due.
+// transfer carries the session of one device during one connection. It takes the steps in their order: resume the old
+// session, prepare, subscribe at the target, switch, drain, delete. Events only change state; advance then takes the
+// steps that are due.
 type transfer struct {
 	carrier *Carrier
 	arrival Arrival
@@ -32,33 +28,109 @@ type transfer struct {
 	cancel  context.CancelFunc
 	layer   *layer
 	restore restore
-	sources []*source
+	sources []*source // oldest first
+	holder  *source   // the one to which gateways publish; nil if an earlier connection has switched
+	backlog backlog
 
 	// When each step was taken; zero until then.
-	started, prepared, subscribed, greeted, announced time.Time
+	started, admitted, prepared, subscribed, greeted, announced, switched time.Time
 
+	refused   bool      // the holder has refused the login, so the session stays there
 	switching bool      // Ledger.Switch is running
-	switched  bool      // and has succeeded
 	retryAt   time.Time // after it has failed
 	fullSince time.Time // the target is not read, because its messages wait
 	unordered bool      // they wait no longer
 	finished  bool
 }
 
-// start puts a layer on the connection to the target and asks the ledger for the subscriptions.
+// start puts a layer on the connection to the target and connects to the sources.
 func (t *transfer) start(target *event.Conn, connack, rest []byte, from []fsm.Place, stored fsm.StoredSession) {
 	c := t.carrier
 	c.running.Add(1)
 	t.ctx, t.cancel = context.WithCancel(c.ctx)
-	t.loop, t.timer.Fire, t.notes.before = target.Loop(), t.advance, t.announce
+	t.loop, t.timer.Fire, t.notes.admit = target.Loop(), t.advance, t.admitChange
 	t.started = t.loop.Now()
 	for _, place := range from {
-		t.sources = append(t.sources, newSource(t, place, stored.Clean && place == stored.At))
+		s := newSource(t, place, &stored)
+		if t.sources = append(t.sources, s); place == stored.At {
+			t.holder = s
+		}
 	}
 	t.restore.inPlace = t.resumed && c.tables.Topology().SharesSessions(stored.At, t.arrival.At)
 	t.layer = newLayer(t, target, bytes.Clone(connack))
+	t.findBacklog(stored.Left)
 	t.layer.takeFromTarget(rest)
-	owner, to := t.arrival.Owner, t.arrival.At
+	for _, s := range t.sources {
+		s.begin()
+	}
+	t.advance()
+}
+
+// advance takes all steps that are due. It runs after every event, and at every tick until the transfer is finished.
+func (t *transfer) advance() {
+	defer t.layer.flush()
+	if t.finished {
+		return
+	}
+	now, gone := t.loop.Now(), t.layer.isGone()
+	if t.subscribed.IsZero() && !t.prepared.IsZero() && len(t.restore.waiting) == 0 && !gone {
+		t.subscribed = now
+	}
+	t.advanceBacklog()
+	if t.mayAnnounce() {
+		t.announce()
+	}
+	if t.isSwitchDue() {
+		t.switchPublishes()
+	}
+	t.limitHolding()
+	for _, s := range t.sources {
+		s.advance()
+	}
+	if t.admitted.IsZero() && !gone && t.isLoginJudged() {
+		t.admit()
+	}
+	if t.greeted.IsZero() && !gone && t.mayGreet() {
+		t.greeted = now
+		t.layer.greet(t.isSessionPresent())
+	}
+	t.layer.answerReleases()
+	awaitsDevice := !gone && (t.greeted.IsZero() || t.announced.IsZero() && !t.refused)
+	if !awaitsDevice && !slices.ContainsFunc(t.sources, (*source).isBusy) {
+		t.finish()
+	} else if !t.timer.Armed() {
+		t.loop.Arm(&t.timer, now.Add(t.chooseTick()))
+	}
+}
+
+// chooseTick returns the time until the next look. A transfer that only waits for a dead broker needs few.
+func (t *transfer) chooseTick() time.Duration {
+	longest := 5 * time.Second
+	if t.announced.IsZero() || slices.ContainsFunc(t.sources, func(s *source) bool { return s.state != closed }) {
+		longest = maxTick
+	}
+	return t.backOff(t.carrier.timing.tick, longest, 40)
+}
+
+// isLoginJudged reports whether all sources have answered the CONNECT, or have had their time.
+func (t *transfer) isLoginJudged() bool {
+	waits := &t.carrier.timing
+	return !slices.ContainsFunc(t.sources, func(s *source) bool {
+		wait := waits.greeting
+		if s == t.holder {
+			wait = waits.login
+		}
+		return s.awaitsVerdict() && !t.hasPassed(wait, t.started)
+	})
+}
+
+// admit asks the ledger for the subscriptions and retained messages, unless the holder has refused the login.
+func (t *transfer) admit() {
+	if t.admitted = t.loop.Now(); t.holder != nil && t.holder.outcome == fsm.CarryRefused {
+		t.withholdSession()
+		return
+	}
+	c, owner, to := t.carrier, t.arrival.Owner, t.arrival.At
 	c.calls.Go(func() {
 		subs, complete := c.ledger.Prepare(t.ctx, owner, to)
 		t.loop.Post(func() {
@@ -69,124 +141,6 @@ func (t *transfer) start(target *event.Conn, connack, rest []byte, from []fsm.Pl
 			t.advance()
 		})
 	})
-	t.advance()
-}
-
-// hasPassed reports whether a step was taken at least d ago.
-func (t *transfer) hasPassed(d time.Duration, since time.Time) bool {
-	return !since.IsZero() && t.loop.Now().Sub(since) >= d
-}
-
-// backOff returns a pause that is a part of the transfer's age. While a gateway is down, transfers last and pile up.
-func (t *transfer) backOff(least, most time.Duration, parts int) time.Duration {
-	return max(least, min(most, t.loop.Now().Sub(t.started)/time.Duration(parts)))
-}
-
-// advance takes all steps that are due. It runs after every event, and at every tick until the transfer is finished.
-func (t *transfer) advance() {
-	defer t.layer.flush()
-	if t.finished {
-		return
-	}
-	now, waits, gone := t.loop.Now(), &t.carrier.timing, t.layer.isGone()
-	if t.subscribed.IsZero() && !t.prepared.IsZero() && len(t.restore.waiting) == 0 && !gone {
-		t.subscribed = now
-		for _, s := range t.sources {
-			s.begin()
-		}
-	}
-	// With unknown subscriptions, publishes stay at the source until the device has had time to subscribe.
-	if !t.subscribed.IsZero() && (t.restore.complete || gone || t.hasPassed(waits.settle, t.greeted)) {
-		t.announce()
-	}
-	if t.isSwitchDue() {
-		t.switchPublishes()
-	}
-	t.limitHolding()
-	busy := t.announced.IsZero() && !gone
-	for _, s := range t.sources {
-		s.advance()
-		busy = busy || s.isBusy()
-	}
-	if t.greeted.IsZero() && !gone && t.mayGreet() {
-		t.greeted = now
-		t.layer.greet(t.isSessionPresent())
-	}
-	t.layer.answerReleases()
-	if !busy {
-		t.finish()
-	} else if !t.timer.Armed() {
-		t.loop.Arm(&t.timer, now.Add(t.backOff(waits.tick, maxTick, 40)))
-	}
-}
-
-// mayGreet reports whether Session Present is known, or the device has waited long enough for its CONNACK.
-func (t *transfer) mayGreet() bool {
-	if t.subscribed.IsZero() {
-		return t.hasPassed(t.carrier.timing.slow, t.prepared) || !t.prepared.IsZero() && t.layer.target.isFull()
-	}
-	return t.hasPassed(t.carrier.timing.greeting, t.subscribed) ||
-		!slices.ContainsFunc(t.sources, func(s *source) bool { return s.state == resuming })
-}
-
-// isSessionPresent reports whether the device has its subscriptions at the target, and will get its queue.
-func (t *transfer) isSessionPresent() bool {
-	r := &t.restore
-	if t.connect.CleanStart || t.connect.Version == mqtt.V31 || !r.complete || r.denied {
-		return false
-	}
-	return t.resumed || len(r.waiting) == 0 && slices.ContainsFunc(t.sources, func(s *source) bool { return !s.absent })
-}
-
-// announce records, once, that the session is at the target.
-func (t *transfer) announce() {
-	if !t.announced.IsZero() {
-		return
-	}
-	t.announced, t.notes.before = t.loop.Now(), nil
-	// A device that gets Session Present 0 knows of no other subscriptions. MQTT 3.1 cannot tell it that.
-	known := t.restore.complete || t.connect.Version != mqtt.V31
-	t.arrived.Reset = known && !t.subscribed.IsZero() && !t.restore.inPlace
-	t.arrived.Subscribe = t.restore.granted
-	t.notes.record(t.arrived)
-}
-
-// isSwitchDue allows a retry only for the confirmation. A connection that the device has silently left must not take
-// the session back from a later one.
-func (t *transfer) isSwitchDue() bool {
-	if t.announced.IsZero() || t.switched || t.switching {
-		return false
-	}
-	return t.retryAt.IsZero() || t.hasPassed(0, t.retryAt) && !t.layer.isGone() && t.isStillAtTarget()
-}
-
-func (t *transfer) switchPublishes() {
-	c, change := t.carrier, fsm.SessionChange{Owner: t.arrival.Owner, At: t.arrival.At, Connect: true}
-	change.Clean, t.switching = t.arrived.Clean, true
-	c.calls.Go(func() {
-		err := c.ledger.Switch(t.ctx, change)
-		t.loop.Post(func() {
-			t.switching, t.switched = false, err == nil
-			t.retryAt = t.loop.Now().Add(t.backOff(c.timing.slow, maxRetryPause, 8))
-			t.advance()
-		})
-	})
-}
-
-// Locator is a Ledger that may know more than the tables, which stand still in the old process of an upgrade.
-type Locator interface {
-	// LocateSession must not block.
-	LocateSession(fsm.SessionOwner) fsm.Place
-}
-
-// isStillAtTarget reports whether no later connection has taken the session elsewhere.
-func (t *transfer) isStillAtTarget() bool {
-	tables, owner := t.carrier.tables, t.arrival.Owner
-	at := tables.StoredSession(owner.Key, owner.Tenant).At
-	if l, ok := t.carrier.ledger.(Locator); ok {
-		at = l.LocateSession(owner)
-	}
-	return at == t.arrival.At || tables.Topology().SharesSessions(at, t.arrival.At)
 }
 
 // limitHolding gives up the order of messages if keeping it would starve the device. While the target is not read, its
@@ -217,7 +171,9 @@ func (t *transfer) blameLastStep() {
 
 // finish forgets the credentials. The layer leaves the connection as soon as it holds nothing.
 func (t *transfer) finish() {
-	t.finished, t.notes.before = true, nil
+	if t.finished = true; !t.refused {
+		t.notes.admit = nil
+	}
 	t.arrival.Connect, t.connect = nil, mqtt.Connect{Version: t.connect.Version}
 	t.loop.Disarm(&t.timer)
 	t.cancel()

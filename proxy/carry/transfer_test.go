@@ -47,12 +47,12 @@ func TestSubscriptionsComeBeforeTheSwitch(t *testing.T) {
 	w.Note(fsm.SessionChange{Owner: pump, At: w.place("west"), Subscribe: []fsm.Subscription{sub}}, nil)
 	device, east := w.arrive("east", false)
 	device.send(w.message(0, 0, "early"))
+	w.resume("west").send(w.connack(true, 0))
 	east.expect([]byte("\x82\x19\xff\xff\x03\x0b\xac\x02\x00\x10" + commands + "\x2e"))
 	if w.tables.StoredSession(pump.Key, pump.Tenant).At != w.place("west") {
 		t.Error("publishes switched before the SUBACK")
 	}
 	east.send(w.packet(0x90, []byte{0xFF, 0xFF}, 2))
-	w.resume("west").send(w.connack(true, 0))
 	east.expect(w.message(0, 0, "early"))
 	if subs, complete := w.tables.Subscriptions(pump); !complete || len(subs) != 1 || subs[0] != sub {
 		t.Errorf("noted at the target: %v, %v", subs, complete)
@@ -62,8 +62,7 @@ func TestSubscriptionsComeBeforeTheSwitch(t *testing.T) {
 func TestOldBrokerGetsTheProxyHeader(t *testing.T) {
 	w := newWorld(t, mqtt.V311, 1)
 	w.tables.EditSpec(func(s *fsm.ClusterSpec) { s.ProxyProtocol = fsm.ProxyV2 })
-	_, east := w.arrive("east", false)
-	east.grant(1)
+	w.arrive("east", false)
 	w.accept("west").expect(proxyHeader, mqtt.AppendReplay(nil, w.connect, 1))
 }
 
@@ -145,9 +144,10 @@ func TestQoS2InFlight(t *testing.T) {
 
 func TestQoS2IdentifiersAcrossReconnects(t *testing.T) {
 	forVersions(t, 2, func(w *world) {
+		w.shorten(&w.carrier.timing.lifetime)
 		device, east := w.arrive("east", false)
-		east.grant(2)
 		w.resume("west").close() // the device may hold any identifier for west
+		east.grant(2)
 		w.expectOutcome("west", fsm.CarryUnreachable)
 		east.send(w.message(2, 1, "new"))
 		device.expect(w.connack(true, 0), acked(mqtt.PUBREL, 1), w.message(2, 1, "new"))
@@ -167,11 +167,11 @@ func TestTwoOldSessions(t *testing.T) {
 	forVersions(t, 1, func(w *world) {
 		w.Note(fsm.SessionChange{Owner: pump, At: w.place("east"), Connect: true}, nil)
 		device, north := w.arrive("north", false)
-		north.grant(1)
 		west, east := w.resume("west"), w.resume("east")
 		north.send(w.message(0, 0, "third"))
 		east.send(w.connack(true, 0), w.message(0, 0, "second"))
 		west.send(w.connack(true, 0), w.message(0, 0, "first"))
+		north.grant(1)
 		w.finishDrain(west)
 		w.finishDrain(east)
 		device.expect(w.connack(true, 0), w.message(0, 0, "first"), w.message(0, 0, "second"), w.message(0, 0, "third"))
@@ -191,36 +191,3 @@ func TestMovesWhileTheDeviceSleeps(t *testing.T) {
 	w.expectOutcome("west", fsm.CarryDone)
 }
 
-func TestForbiddenMarker(t *testing.T) {
-	for _, code := range []byte{2, 0x87} { // Mosquitto grants the filter and drops the message
-		w := newWorld(t, mqtt.V5, 1)
-		_, _, west := w.beginMove()
-		if west.grant(code); code == 2 {
-			west.next()
-		}
-		w.expectDeletion(west)
-		w.expectOutcome("west", fsm.CarryDone)
-	}
-}
-
-func TestLateRedelivery(t *testing.T) {
-	w := newWorld(t, mqtt.V311, 1)
-	w.carrier.timing.redelivery, w.carrier.timing.settle, w.connect.KeepAlive = never, 0, 1
-	device, east, west := w.beginMove()
-	west.grant(0x80)
-	west.grant(1)
-	west.returnMarker(west.next())
-	east.send(w.message(1, 1, "new"))
-	device.expect(w.message(1, 1, "new"))
-	for range 20 {
-		device.expectNothing()
-	}
-	west.send(w.message(1, 1, "late"))
-	device.send(acked(mqtt.PUBACK, 1))
-	east.expect(acked(mqtt.PUBACK, 1))
-	device.expect(w.message(1, 1, "late"))
-	device.send(acked(mqtt.PUBACK, 1))
-	west.expect(acked(mqtt.PUBACK, 1))
-	w.shorten(&w.carrier.timing.redelivery)
-	w.expectDeletion(west)
-}

@@ -13,6 +13,7 @@ type uplink struct {
 	receiver   *feed  // of the device's current packet; nil: it is dropped
 	toTarget   []byte // for the next write
 	injected   []byte // the transfer's own packets, which wait for the end of the device's current one
+	heard      bool   // the device has sent something other than a DISCONNECT since its CONNACK
 	closeDue   bool   // the device has ended its stream
 	left       bool   // the target has been sent a DISCONNECT, or the end of the stream
 
@@ -50,6 +51,7 @@ func (l *layer) passEarly() {
 func (l *layer) routeFromDevice(p piece) {
 	if p.kind != 0 {
 		l.receiver = &l.target
+		l.heard = l.heard || p.kind != mqtt.DISCONNECT && l.connack == nil
 	}
 	switch p.kind {
 	case mqtt.PUBACK, mqtt.PUBREC, mqtt.PUBCOMP:
@@ -116,7 +118,7 @@ func (l *layer) takePong() bool {
 			return true
 		}
 	}
-	return false
+	return l.t.backlog.ping == l.pongs
 }
 
 // answerReleases completes the device's QoS 2 messages of earlier connections once the sources have had their PUBREL.
@@ -137,6 +139,6 @@ func (l *layer) answerReleases() {
 
 // isSettled reports whether the layer holds no byte of the device and expects no answer of the target.
 func (l *layer) isSettled() bool {
-	return l.fromDevice.atBoundary() && len(l.t.restore.waiting) == 0 &&
+	return l.fromDevice.atBoundary() && len(l.t.restore.waiting) == 0 && l.t.backlog.ping <= l.pongs &&
 		!slices.ContainsFunc(l.t.sources, func(s *source) bool { return s.targetPing > l.pongs })
 }

@@ -46,9 +46,10 @@ func TestUnknownSubscriptionsDelayTheSwitch(t *testing.T) {
 	w.carrier.timing.settle = never
 	w.Note(fsm.SessionChange{Owner: pump, At: w.place("west"), Incomplete: true}, nil)
 	device, east := w.arrive("east", false)
-	east.grant(1)
 	w.resume("west").send(w.connack(true, 0))
+	east.grant(1)
 	device.expect(w.connack(false, 0))
+	device.expectNothing()
 	if !w.isSessionAt("west") {
 		t.Error("publishes switched before the device could subscribe")
 	}

@@ -47,6 +47,7 @@ type world struct {
 	ports       map[fsm.ClusterName]*net.TCPListener
 	connect     mqtt.Connect
 	unconfirmed atomic.Bool // Switch fails
+	prepared    atomic.Bool // Prepare, which copies retained messages, was called
 	upstream    *event.Conn // of the last session
 }
 
@@ -74,8 +75,10 @@ func newWorld(t testing.TB, v mqtt.Version, qos byte) *world {
 	}
 	brokers := dial.NewBrokers(nil, time.Now)
 	w.carrier = New(w.tables.Tables, w, brokers, slog.New(slog.DiscardHandler))
-	w.carrier.timing = timing{tick: soon / 2, greeting: never, slow: never, giveUp: never, ack: never, hold: never}
-	w.carrier.timing.settle = soon
+	w.carrier.timing = timing{
+		tick: soon / 2, settle: soon, login: never, greeting: never, slow: never, outage: never, retry: never,
+		giveUp: never, ack: never, hold: never, lifetime: never,
+	}
 	group, err := event.New(event.Options{Loops: 1})
 	w.check(err)
 	w.loop = group.Loops()[0]
@@ -99,6 +102,7 @@ func (w *world) Note(c fsm.SessionChange, _ func(error)) {
 }
 
 func (w *world) Prepare(_ context.Context, o fsm.SessionOwner, _ fsm.Place) ([]fsm.Subscription, bool) {
+	w.prepared.Store(true)
 	return w.tables.Subscriptions(o)
 }
 
@@ -157,9 +161,9 @@ func (w *world) resume(at fsm.ClusterName) *peer {
 func (w *world) beginMove() (device, east, west *peer) {
 	w.Helper()
 	device, east = w.arrive("east", false)
-	east.grant(1)
 	west = w.resume("west")
 	west.send(w.connack(true, 0))
+	east.grant(1)
 	device.expect(w.connack(w.connect.Version != mqtt.V31, 0))
 	return device, east, west
 }
@@ -169,6 +173,16 @@ func (w *world) finishDrain(old *peer) {
 	w.Helper()
 	old.returnMarker(old.takeMarker())
 	w.expectDeletion(old)
+}
+
+// answerDialect plays a broker that is asked whether it speaks MQTT 5.
+func (w *world) answerDialect(at fsm.ClusterName, speaksV5 bool) {
+	w.Helper()
+	p := w.accept(at)
+	if c, err := mqtt.ParseConnect(p.next(), true); err != nil || c.Version != mqtt.V5 || c.HasUsername || string(c.ClientID) == "pump" {
+		w.Fatalf("the question is %v, %v", c, err)
+	}
+	p.send(map[bool][]byte{true: {0x20, 3, 0, 0x87, 0}, false: {0x20, 2, 0, 1}}[speaksV5])
 }
 
 func (w *world) expectDeletion(old *peer) {

@@ -1,0 +1,163 @@
+package carry
+
+import (
+	"cmp"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+)
+
+func (s *source) takePacket(p piece) {
+	switch {
+	case s.state == resuming:
+		s.takeConnack(p)
+	case s.state != draining, s.proof.takePacket(p):
+	case p.kind == mqtt.PUBLISH, p.kind == mqtt.PUBREL, p.kind == 0:
+		s.absent = false // whatever its CONNACK said
+		s.t.layer.add(&s.feed, p)
+	case p.more:
+		s.leave(fsm.CarryInterrupted) // no other packet has a reason to be this long
+	case p.kind == mqtt.PUBCOMP:
+		delete(s.releases, p.id)
+	}
+}
+
+// passAck sends an acknowledgement of the device to the broker.
+func (s *source) passAck(ack []byte) {
+	if s.state == draining {
+		s.link.send(ack)
+		s.proof.noteAck(mqtt.TypeOf(ack[0]))
+	}
+}
+
+// releaseMessage passes on a PUBREL for a message that the device may have published here.
+func (s *source) releaseMessage(id uint16) {
+	if s.state <= draining && !s.releases[id] {
+		s.releases[id] = true
+		s.passAck(mqtt.AppendAck(nil, mqtt.PUBREL, id))
+	}
+}
+
+// isWorthWaitingFor reports whether older messages may come from here soon.
+func (s *source) isWorthWaitingFor() bool {
+	t, waits := s.t, &s.t.carrier.timing
+	slow := waits.slow
+	if t.restore.inPlace { // or a device whose connections are short would never get newer messages
+		slow = waits.greeting
+	}
+	switch {
+	case t.subscribed.IsZero() && !t.greeted.IsZero():
+		return false // the target's SUBACK is behind its messages
+	case !s.retryAt.IsZero(), s.state == resuming && s.retried:
+		return !t.hasPassed(waits.outage, s.outage)
+	case s.state == resuming:
+		return !t.hasPassed(slow, s.since)
+	case s.state != draining || s.proof.drained:
+		return false
+	case s != t.holder && !t.isSwitched() && s.proof.looksEmpty():
+		return false // only a gateway that missed an earlier switch can add to this queue
+	}
+	stalled := s.proof.isSilentFor(slow) || !t.isSwitched() && t.hasPassed(slow, t.announced)
+	return !s.feed.isIdle() || !stalled || !t.hasPassed(slow, cmp.Or(s.feed.progress, s.since))
+}
+
+func (s *source) advanceDrain() {
+	t, waits, gone := s.t, &s.t.carrier.timing, s.t.layer.isGone()
+	s.proof.advance()
+	switch {
+	case t.layer.kicked, gone && !s.feed.isIdle(), s.feed.open > 0 && t.hasPassed(waits.ack, s.feed.progress):
+		s.leave(fsm.CarryInterrupted)
+	case s.link.err != nil && s.proof.stage == pinging:
+		s.fail(fsm.CarryInterrupted)
+	case s.link.err != nil:
+		s.fail(fsm.CarryNotEmpty)
+	case s.proof.isSilentFor(waits.giveUp):
+		s.leave(fsm.CarryNotEmpty)
+	case !t.isSwitched():
+		s.awaitSwitch()
+	case !s.proof.isComplete():
+		if s.proof.drained && s.feed.isIdle() && t.isOverdue() || gone && s.proof.isHopeless() {
+			s.leave(fsm.CarryNotEmpty)
+		}
+	case s.separate && len(s.releases) == 0:
+		s.deleteSession()
+	case gone, t.hasPassed(waits.giveUp, s.proof.since):
+		s.leave(fsm.CarryInterrupted)
+	}
+}
+
+// awaitSwitch keeps the link while it can deliver what gateways still publish here.
+func (s *source) awaitSwitch() {
+	switch t := s.t; {
+	case t.layer.isGone() && !t.switching, !t.announced.IsZero() && s.feed.isIdle() && t.isOverdue():
+		s.leave(fsm.CarryUnconfirmed)
+	case t.retryAt.IsZero():
+	case t.isOvertaken():
+		s.leave(fsm.CarryInterrupted)
+	default:
+		s.outcome = fsm.CarryUnconfirmed
+	}
+}
+
+// deleteSession deletes a session that is proven empty. MQTT 3 needs a second connection for that. The first one stays
+// open meanwhile: as long as it is, the device has not returned to this broker.
+func (s *source) deleteSession() {
+	t := s.t
+	switch {
+	case !t.isSessionAt(t.arrival.At):
+		s.leave(fsm.CarryInterrupted)
+	case t.connect.Version == mqtt.V5:
+		s.link.send(mqtt.AppendSessionEnd(nil))
+		s.enter(deleting)
+	case s.eraser == nil:
+		s.eraser = dialPlace(t, s.place, &s.feed, s.takeDeletion)
+	case s.eraser.err != nil:
+		s.fail(fsm.CarryUnreachable)
+	case s.eraser.ready:
+		s.eraser.send(mqtt.AppendReplay(nil, t.connect, 0))
+		s.enter(deleting)
+	}
+}
+
+func (s *source) advanceDeletion() {
+	t := s.t
+	switch {
+	case s.eraser == nil && (s.link.err != nil || t.hasPassed(t.carrier.timing.settle, s.since)):
+		s.leave(s.judgeCarry()) // a DISCONNECT has no answer
+	case s.eraser == nil:
+	case s.eraser.err != nil, t.hasPassed(t.carrier.timing.giveUp, s.since):
+		s.fail(fsm.CarryUnreachable)
+	case len(s.eraser.out) > 0 && t.layer.isGone() && t.hasPassed(t.carrier.timing.settle, s.since):
+		s.leave(fsm.CarryInterrupted) // a late clean start could hit a device that has returned
+	}
+}
+
+func (s *source) takeDeletion(p piece) {
+	if s.state != deleting {
+		return
+	}
+	switch connack, err := mqtt.ParseConnack(p.data, s.t.connect.Version); {
+	case err != nil, connack.CannotServe():
+		s.fail(fsm.CarryUnreachable)
+	case !connack.Success() && s.accepted:
+		s.leave(fsm.CarryInterrupted) // such as a ban for too many CONNECTs
+	case !connack.Success():
+		s.leave(fsm.CarryRefused)
+	default:
+		s.leave(s.judgeCarry())
+		s.eraser.send(mqtt.ClientDisconnect(s.t.connect.Version))
+	}
+}
+
+// judgeCarry returns the outcome for a session that was drained and deleted.
+func (s *source) judgeCarry() fsm.CarryOutcome {
+	switch {
+	case s.absent && !s.t.resumed:
+		return fsm.CarryNoSession
+	case !s.t.restore.complete:
+		return fsm.CarryUnknownSubscriptions
+	case s.t.restore.denied:
+		return fsm.CarryFilterDenied
+	}
+	return fsm.CarryDone
+}

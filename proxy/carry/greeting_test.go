@@ -1,0 +1,127 @@
+package carry
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+	"github.com/turnout-mqtt/turnout/test/harness/await"
+)
+
+func (w *world) awaitEnd() {
+	w.Helper()
+	await.True(w, "the end of the transfer", func() bool { return w.carrier.Running() == 0 })
+}
+
+// The first connection ends before the device has shown that it got its CONNACK.
+func TestSessionPresentTellsOfALoss(t *testing.T) {
+	for _, want := range []fsm.CarryOutcome{fsm.CarryUnknownSubscriptions, fsm.CarryFilterDenied} {
+		t.Run(want.String(), func(t *testing.T) {
+			forVersions(t, 1, func(w *world) {
+				w.Note(fsm.SessionChange{Owner: pump, At: w.place("west"), Incomplete: want != fsm.CarryFilterDenied}, nil)
+				arrive := func(present bool) (device, east, west *peer) {
+					device, east = w.arrive("east", present)
+					west = w.resume("west")
+					west.send(w.connack(true, 0))
+					east.grant(map[fsm.CarryOutcome]byte{fsm.CarryFilterDenied: 0x80}[want])
+					device.expect(w.connack(false, 0))
+					return device, east, west
+				}
+				device, east, west := arrive(false)
+				device.send(disconnect)
+				east.expect(disconnect)
+				west.expect(disconnect)
+				west.close()
+				if w.awaitEnd(); !w.isSessionAt("west") {
+					w.Fatal("the session has moved without its subscriptions")
+				}
+				device, _, west = arrive(true)
+				device.expectNothing()
+				w.finishDrain(west)
+				w.expectOutcome("west", want)
+			})
+		})
+	}
+}
+
+func TestExpiredSessionStaysExpired(t *testing.T) {
+	forVersions(t, 1, func(w *world) {
+		device, east := w.arrive("east", false)
+		west := w.resume("west")
+		if west.send(w.connack(false, 0)); w.connect.Version == mqtt.V311 {
+			w.answerDialect("west", true)
+		}
+		device.expect(w.connack(false, 0))
+		device.send(w.message(0, 0, "up"))
+		east.expect(w.message(0, 0, "up")) // and no SUBSCRIBE before it
+		w.finishDrain(west)
+		w.expectOutcome("west", fsm.CarryNoSession)
+		if subs, complete := w.tables.Subscriptions(pump); len(subs) > 0 || !complete {
+			w.Errorf("still noted: %v, %v", subs, complete)
+		}
+	})
+}
+
+func TestBrokerThatNeverReportsASession(t *testing.T) {
+	w := newWorld(t, mqtt.V311, 1)
+	device, east := w.arrive("east", false)
+	w.resume("west").send(w.connack(false, 0))
+	w.answerDialect("west", false)
+	if f := east.grant(1); f.Filter != commands {
+		t.Errorf("subscribed to %q", f.Filter)
+	}
+	device.expect(w.connack(false, 0))
+}
+
+func TestRefusedLoginGetsNothing(t *testing.T) {
+	for _, clean := range []bool{false, true} {
+		w := newWorld(t, mqtt.V311, 1)
+		w.connect.CleanStart = clean
+		guest, east := w.arrive("east", false)
+		w.accept("west").send(w.connack(false, 5))
+		guest.expect(w.connack(false, 0))
+		guest.send(w.message(0, 0, "up"))
+		east.expect(w.message(0, 0, "up")) // and no SUBSCRIBE before it
+		w.awaitPlainRelay()
+		stored := w.tables.StoredSession(pump.Key, pump.Tenant)
+		if outcome, _ := stored.Outcome(); outcome != fsm.CarryRefused || !w.isSessionAt("west") || w.prepared.Load() {
+			t.Fatalf("clean start %v: %s, %+v, retained messages copied: %v", clean, outcome, stored, w.prepared.Load())
+		}
+
+		w.connect.CleanStart = false
+		device, _, west := w.beginMove()
+		west.send(w.message(0, 0, "old"))
+		device.expect(w.message(0, 0, "old"))
+		w.finishDrain(west)
+		w.expectOutcome("west", fsm.CarryDone)
+	}
+}
+
+func TestRefusedLoginThatSubscribesGetsNewMessages(t *testing.T) {
+	for _, clean := range []bool{false, true} {
+		w := newWorld(t, mqtt.V311, 1)
+		w.connect.CleanStart = clean
+		guest, east := w.arrive("east", false)
+		w.accept("west").send(w.connack(false, 5))
+		guest.expect(w.connack(false, 0))
+		w.awaitPlainRelay()
+		guest.send(mqtt.AppendSubscribe(nil, mqtt.V311, 1, []byte("other"), 1))
+		east.grant(1)
+		guest.next()
+		w.expectOutcome("west", fsm.CarryRefused)
+		subs, _ := w.tables.Subscriptions(pump)
+		if !w.isSessionAt("east") || slices.ContainsFunc(subs, func(s fsm.Subscription) bool { return s.Filter == commands }) {
+			t.Fatalf("clean start %v: %+v with %v", clean, w.tables.StoredSession(pump.Key, pump.Tenant), subs)
+		}
+
+		w.connect.CleanStart = false
+		device, _ := w.arrive("east", !clean)
+		west := w.resume("west")
+		west.send(w.connack(true, 0), w.message(0, 0, "old"))
+		device.expect(w.connack(false, 0), w.message(0, 0, "old"))
+		device.expectNothing()
+		w.finishDrain(west)
+		w.expectOutcome("west", fsm.CarryDone)
+	}
+}

@@ -1,0 +1,117 @@
+package carry
+
+import (
+	"slices"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+)
+
+// Locator is a Ledger that may know more than the tables, which stand still in the old process of an upgrade.
+type Locator interface {
+	// LocateSession must not block.
+	LocateSession(fsm.SessionOwner) fsm.Place
+}
+
+// mayAnnounce reports whether messages for the device may go to the target. Until then the next CONNECT begins anew, and
+// so gets Session Present 0 again if that is due.
+func (t *transfer) mayAnnounce() bool {
+	if t.subscribed.IsZero() || t.refused || t.backlog.flowing {
+		return false
+	}
+	return t.connect.CleanStart || !t.lacksSubscriptions() || t.hasBeenTold()
+}
+
+// admitChange is called when the device subscribes or unsubscribes before its arrival is recorded. The tables take such
+// a change only after the arrival.
+func (t *transfer) admitChange(c *fsm.SessionChange) bool {
+	isNew := func(s fsm.Subscription) bool { return !slices.Contains(t.restore.granted, s) }
+	repeats := len(c.Unsubscribe) == 0 && !c.Incomplete && !slices.ContainsFunc(c.Subscribe, isNew)
+	if repeats && t.backlog.flowing {
+		return false
+	}
+	t.endBacklog()
+	t.announce()
+	return true
+}
+
+// announce records, once, that the session is at the target.
+func (t *transfer) announce() {
+	if !t.announced.IsZero() {
+		return
+	}
+	t.announced, t.notes.admit = t.loop.Now(), nil
+	// A device that gets Session Present 0 knows of no other subscriptions. MQTT 3.1 cannot tell it that.
+	known := t.restore.complete || t.connect.Version != mqtt.V31
+	t.arrived.Reset = known && !t.subscribed.IsZero() && !t.restore.inPlace
+	t.arrived.Subscribe = t.restore.granted
+	t.notes.record(t.arrived)
+}
+
+// withholdSession leaves everything at a holder that has refused the login, which may be that of somebody else with the
+// device's client identifier. The connection becomes the device's session only if it subscribes, and so shows that it
+// waits for messages. The old queue stays even then.
+func (t *transfer) withholdSession() {
+	owner, at, ledger := t.arrival.Owner, t.arrival.At, t.carrier.ledger
+	t.refused = true
+	t.endBacklog()
+	for _, s := range t.sources {
+		if s.state < leaving {
+			s.leave(fsm.CarryInterrupted)
+		}
+	}
+	refusal := fsm.SessionChange{Owner: owner, At: at, From: t.holder.place, Left: t.holder.place, Outcome: fsm.CarryRefused}
+	ledger.Note(refusal, nil)
+	refusal.Connect, refusal.Clean, refusal.Reset = true, t.arrived.Clean, t.connect.Version != mqtt.V31
+	n := t.notes
+	n.admit = func(c *fsm.SessionChange) bool {
+		if len(c.Subscribe) > 0 {
+			n.admit = nil
+			ledger.Note(refusal, nil)
+		}
+		return n.admit == nil
+	}
+}
+
+// isSwitchDue allows a retry only for the confirmation. A connection that the device has silently left must not take
+// the session back from a later one.
+func (t *transfer) isSwitchDue() bool {
+	if t.announced.IsZero() || t.isSwitched() || t.switching {
+		return false
+	}
+	return t.retryAt.IsZero() || t.hasPassed(0, t.retryAt) && !t.layer.isGone() && t.isSessionAt(t.arrival.At)
+}
+
+func (t *transfer) isSwitched() bool { return !t.switched.IsZero() }
+
+func (t *transfer) switchPublishes() {
+	c := t.carrier
+	change := fsm.SessionChange{Owner: t.arrival.Owner, At: t.arrival.At, From: t.arrived.From, Connect: true}
+	change.Clean, t.switching = t.arrived.Clean, true
+	c.calls.Go(func() {
+		err := c.ledger.Switch(t.ctx, change)
+		t.loop.Post(func() {
+			if t.switching = false; err == nil {
+				t.switched = t.loop.Now()
+			} else {
+				t.retryAt = t.loop.Now().Add(t.backOff(c.timing.slow, maxRetryPause, 8))
+			}
+			t.advance()
+		})
+	})
+}
+
+// isSessionAt reports whether the tables have the session at a place.
+func (t *transfer) isSessionAt(place fsm.Place) bool {
+	tables, owner := t.carrier.tables, t.arrival.Owner
+	at := tables.StoredSession(owner.Key, owner.Tenant).At
+	if l, ok := t.carrier.ledger.(Locator); ok {
+		at = l.LocateSession(owner)
+	}
+	return tables.Topology().SharesSessions(at, place)
+}
+
+// isOvertaken reports whether a later connection has taken the session elsewhere.
+func (t *transfer) isOvertaken() bool {
+	return !t.isSessionAt(t.arrival.At) && (t.isSwitched() || !t.isSessionAt(t.arrived.From))
+}
