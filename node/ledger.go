@@ -32,6 +32,12 @@ func (n *Node) findUnreadable(ctx context.Context, at fsm.Place) ([]string, erro
 	return retained.FindUnreadable(ctx, n.retained, n.tables.Topology(), at)
 }
 
+func (n *Node) repairPlaces(ctx context.Context) {
+	if n.awaitParts(ctx) == nil {
+		n.ledger.RepairPlaces(ctx, n.listConnections, n.gateway.ReconnectDevice)
+	}
+}
+
 func (n *Node) hasSessionAt(key fsm.DeviceKey, at fsm.Place) bool {
 	sessions, _ := n.gateway.ListSessions(proxy.SessionFilter{Key: key, Cluster: at.Cluster, Node: at.Node}, 0, 1)
 	return len(sessions) > 0

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/carry"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
 	"github.com/turnout-mqtt/turnout/proxy/session"
 	"github.com/turnout-mqtt/turnout/proxy/websocket"
@@ -62,6 +63,24 @@ func (g *Gateway) ListSessions(f SessionFilter, after uint64, limit int) (page [
 // closing is stopped, it waits. Any goroutine may call it.
 func (g *Gateway) CloseSession(id uint64, mode fsm.CloseMode, why CloseReason) bool {
 	return g.evictions.Request(id, mode, relay.Cause(why))
+}
+
+// ReconnectDevice closes the connection of a device at a broker, so that its next CONNECT fetches its session from
+// another one. It does nothing while that session is being carried. Any goroutine may call it.
+func (g *Gateway) ReconnectDevice(owner fsm.SessionOwner, at fsm.Place) {
+	s := g.sessions.Newest(owner.Key, owner.ClientID, func(s *session.Session) bool {
+		return s.Place == Place(at) && s.Tenant == owner.Tenant
+	})
+	if s == nil {
+		return
+	}
+	s.Loop().Post(func() {
+		if _, upstream := s.Conns(); s.Running() && !carry.IsCarrying(upstream) {
+			ending := session.NewEnding(fsm.CloseDisconnect, relay.CauseMoved)
+			ending.Detail, ending.Text = "session_elsewhere", "its messages were going to another broker"
+			g.evictions.RequestEnding(s.ID, ending)
+		}
+	})
 }
 
 // CloseReason is the reason for closing a session.

@@ -10,5 +10,8 @@
 // Commands and application messages pass [Fence.BeginPublish], which counts a publish before it reads the place. So a
 // publish either sees the switch, or the confirmation waits for it.
 //
+// A switch counts only if the session is still where the gateway's tables had it, so a gateway that has stalled takes no
+// session back. [Ledger.RepairPlaces] ends any remaining difference between a connection and the tables.
+//
 // The ledger never sees the credentials of a device. No lock is taken under another one, except writer.pulling.
 package ledger

@@ -63,6 +63,9 @@ type writer struct {
 func (w *writer) enqueue(c fsm.SessionChange, done func(error)) {
 	w.metrics.countOutcomes(&c)
 	c.Owner.ClientID = strings.ToValidUTF8(c.Owner.ClientID, "")
+	if w.o.Tables.Topology().Features < fsm.Level7 {
+		c.From = fsm.Place{}
+	}
 	n := &note{SessionChange: c, done: done, queued: time.Now()}
 	err := c.Validate()
 	w.mu.Lock()
@@ -119,12 +122,16 @@ func (w *writer) releaseNote(n *note, err error) {
 	}
 }
 
+// hasNotes reports whether changes of a device are waiting to be written.
+func (w *writer) hasNotes(key fsm.DeviceKey) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.pending[key] > 0
+}
+
 // awaitDevice waits until the queued notes of a device are finished, or ctx ends.
 func (w *writer) awaitDevice(ctx context.Context, o fsm.SessionOwner) {
-	w.mu.Lock()
-	pending := w.pending[o.Key]
-	w.mu.Unlock()
-	if pending > 0 {
+	if w.hasNotes(o.Key) {
 		done := make(chan error, 1)
 		w.enqueue(fsm.SessionChange{Owner: o}, func(err error) { done <- err })
 		_ = awaitResult(ctx, done) // the caller goes on with the tables as they are

@@ -30,3 +30,12 @@ func (c *Conn) LastHeard() (ago time.Duration, ok bool) {
 	}
 	return c.socket().lastHeard()
 }
+
+// LastData tells how long ago the peer's last data arrived, whether or not it has been read. It returns 0 if the kernel does not tell, as other than
+// on Linux.
+func (c *Conn) LastData() time.Duration {
+	if c.has(fClosed) {
+		return 0
+	}
+	return c.socket().lastData()
+}

@@ -27,6 +27,15 @@ func (s socket) lastHeard() (ago time.Duration, ok bool) {
 	return ago, ok
 }
 
+func (s socket) lastData() (ago time.Duration) {
+	s.onDescriptor(func(fd int32) {
+		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
+			ago = time.Duration(info.Last_data_recv) * time.Millisecond
+		}
+	})
+	return ago
+}
+
 // States of TCP in which the peer may still send, as TCP_INFO numbers them.
 const (
 	tcpEstablished = 1
