@@ -39,6 +39,9 @@ func (c *Commander) DialChannel(
 	if why != "" {
 		return nil, login, errors.New(why)
 	}
+	if c.isolatesClients(cluster, key.address) { // the broker would look empty, and copies would reach no device
+		return nil, login, errors.New("the listener's mountpoint has a placeholder, so the channel cannot see the devices' topics")
+	}
 	credential, err := driver.ReadCredential(key.credential)
 	if err != nil {
 		return nil, login, fmt.Errorf("read credential: %w", err)

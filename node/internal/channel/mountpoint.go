@@ -40,8 +40,7 @@ type listenerMountpoints struct {
 // publishing.
 func (c *Commander) findMountpoint(ctx context.Context, api driver.MountpointReader, t Target) (_ string, missing bool) {
 	byPort := c.mountpoints.readListeners(ctx, api, t.Cluster.ID, c.o.Now())
-	templates := slices.Compact(slices.Sorted(maps.Values(byPort)))
-	if slices.Equal(templates, []string{""}) {
+	if slices.Equal(listMountpoints(byPort, ""), []string{""}) {
 		return "", false
 	}
 	if t.Parts.ClientID != "" {
@@ -51,19 +50,38 @@ func (c *Commander) findMountpoint(ctx context.Context, api driver.MountpointRea
 			return mountpoint, false
 		}
 	}
-	_, port, _ := net.SplitHostPort(t.Node.Address)
-	if template, ok := byPort[port]; ok {
-		templates = []string{template}
-	}
+	templates := listMountpoints(byPort, t.Node.Address)
 	if len(templates) != 1 {
 		return "", len(templates) > 1
 	}
 	template := strings.NewReplacer("${clientid}", "{client_id}", "${username}", "{username}").Replace(templates[0])
 	mountpoint, why := fillTopic(template, t)
-	if why != "" || strings.Contains(template, "${") {
+	if why != "" || hasPlaceholder(template) {
 		return "", true
 	}
 	return mountpoint, false
+}
+
+// listMountpoints returns the mountpoints that a client of the address may get. A port that no listener has is mapped
+// to one of them.
+func listMountpoints(byPort map[string]string, address string) []string {
+	_, port, _ := net.SplitHostPort(address)
+	if template, ok := byPort[port]; ok {
+		return []string{template}
+	}
+	return slices.Compact(slices.Sorted(maps.Values(byPort)))
+}
+
+func hasPlaceholder(mountpoint string) bool { return strings.Contains(mountpoint, "${") }
+
+// isolatesClients reports whether the broker is known to give a client of the address topics of its own.
+func (c *Commander) isolatesClients(cluster *fsm.Cluster, address string) bool {
+	api, ok := c.drivers.NewDriver(c.http.SpecOf(cluster), c.http).(driver.MountpointReader)
+	if !ok || len(cluster.Spec.ManagementURLs) == 0 {
+		return false
+	}
+	templates := listMountpoints(c.mountpoints.readListeners(c.ctx, api, cluster.ID, c.o.Now()), address)
+	return len(templates) == 1 && hasPlaceholder(templates[0])
 }
 
 // readListeners keeps the last answer if the broker gives none.
@@ -97,7 +115,7 @@ func (m *mountpoints) differByClient(cluster fsm.ClusterID) bool {
 	l := entry.(*listenerMountpoints)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.ContainsFunc(slices.Collect(maps.Values(l.byPort)), func(s string) bool { return strings.Contains(s, "${") })
+	return slices.ContainsFunc(listMountpoints(l.byPort, ""), hasPlaceholder)
 }
 
 // sweep forgets the clusters that are gone.

@@ -77,3 +77,26 @@ func TestCommandReachesADeviceBehindAMountpoint(t *testing.T) {
 		}
 	}
 }
+
+func TestChannelIsNotDialedBehindAMountpointOfItsOwn(t *testing.T) {
+	t.Parallel()
+	broker := closing(t, "")
+	for mountpoint, usable := range map[string]bool{"": true, "acme/": true, "${username}/": false} {
+		x := onNode(broker)
+		x.Cluster.Spec.ManagementURLs = []string{fake(t, func(w http.ResponseWriter, r *http.Request) {
+			if strings.HasSuffix(r.URL.Path, "/listeners") {
+				reply(http.StatusOK, `[{"id":"tcp:default","bind":":1883","enable":true}]`)(w, r)
+			} else {
+				answerListeners(w, r, mountpoint)
+			}
+		})}
+		c, _ := newCommander(t, tables.Empty(t), newTestMetrics())
+		conn, _, err := c.DialChannel(t.Context(), x.Cluster, x.Node)
+		if err == nil {
+			_ = conn.Close()
+		}
+		if (err == nil) != usable {
+			t.Errorf("mountpoint %q: %v", mountpoint, err)
+		}
+	}
+}
