@@ -17,13 +17,20 @@ const independentPlaces = 2
 // the command left, and where the command went. Nodes that do not answer are left out, unless there is no other.
 func (s *Service) listReplyPlaces(t channel.Target, found locator.Whereabouts) (places []fsm.Place) {
 	e := s.o.Explain(route.ExplainRequest{Key: t.Key})
-	next := s.o.Tables.Topology().Cluster(e.Cluster)
+	topo := s.o.Tables.Topology()
+	next := topo.Cluster(e.Cluster)
 	_, recorded := s.o.Tables.Device(t.Key)
 	// Without a record, the policy may name any cluster, and the key may be that of another device there.
 	if next != nil && (recorded || next.ID == t.Cluster.ID || next.Name == t.Cluster.Spec.Standby) {
 		for i, n := range e.Candidates {
 			if i == 0 || !n.Cooling && (len(places) < independentPlaces || next.Spec.NodesShare()) {
 				places = append(places, fsm.Place{Cluster: next.ID, Node: n.ID})
+			}
+		}
+		// Devices that keep retrying reach a standby before a gateway that waits for the switch does.
+		if standby := topo.Cluster(next.Spec.Standby); standby != nil && !slices.ContainsFunc(e.Candidates, isWorking) {
+			for _, n := range standby.Nodes {
+				places = append(places, fsm.Place{Cluster: standby.ID, Node: n.ID})
 			}
 		}
 	}
@@ -40,3 +47,5 @@ func (s *Service) listReplyPlaces(t channel.Target, found locator.Whereabouts) (
 	}
 	return places
 }
+
+func isWorking(n route.ExplainedNode) bool { return !n.Cooling && n.State == fsm.NodeUp }
