@@ -15,9 +15,14 @@ type OutdatedValues string
 // AllOutdated stands for all values of the device, if the broker could not be listed before the switch.
 const AllOutdated OutdatedValues = "*"
 
-const digestBytes = 4
+const (
+	digestBytes = 4
+	// digestedBytes of a payload count, because a gateway must decide before it has received a long message.
+	digestedBytes = 32 << 10
+)
 
 func digestValue(topic, payload string) OutdatedValues {
+	payload = payload[:min(len(payload), digestedBytes)]
 	return OutdatedValues(binary.BigEndian.AppendUint32(nil, uint32(xxhash.Sum64String(topic+"\x00"+payload))))
 }
 

@@ -139,7 +139,7 @@ func (c *Carrier) Attach(a Arrival, pair *relay.Pair, answer []byte) []byte {
 		arrived.Reset = true
 	}
 	n.record(arrived)
-	return answer
+	return c.attachGuard(a, pair, &connect, answer)
 }
 
 // isPersistent reports whether a session outlasts its connection.

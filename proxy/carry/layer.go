@@ -14,6 +14,7 @@ import (
 type layer struct {
 	merger
 	uplink
+	guard
 	t     *transfer
 	conn  *event.Conn // the relay closes it
 	lower event.Stream
@@ -81,7 +82,8 @@ func (l *layer) Read(p []byte) (int, error) {
 		return n, nil
 	case l.err != nil:
 		return 0, l.err
-	case l.t.finished && l.isPlain() && l.isSettled() && l.fromTarget.atBoundary() && len(l.hidden) == 0:
+	case l.t.finished && l.isPlain() && l.isSettled() && l.fromTarget.atBoundary() && len(l.hidden) == 0 &&
+		!l.keepsHiding():
 		l.conn.Unwrap(l.lower)
 	}
 	return 0, event.ErrAgain
@@ -133,10 +135,11 @@ func (l *layer) routeFromTarget(p piece) {
 	}
 }
 
-// hideMessage acknowledges a message of the target that only a transfer has caused, and reports whether p is one.
+// hideMessage acknowledges a message of the target that only a transfer has caused, or an outdated retained one. It
+// reports whether p is such a message.
 func (l *layer) hideMessage(p piece) bool {
 	head, _ := mqtt.ParsePublishHead(p.data)
-	if unasked := head.Retain && l.hidesRetained; !unasked && !isMarker(head.Topic) {
+	if unasked := head.Retain && l.hidesRetained; !unasked && !isMarker(head.Topic) && !l.isOutdated(p) {
 		return false
 	}
 	switch p.qos {

@@ -190,4 +190,3 @@ func TestMovesWhileTheDeviceSleeps(t *testing.T) {
 	w.finishDrain(west)
 	w.expectOutcome("west", fsm.CarryDone)
 }
-

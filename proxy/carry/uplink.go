@@ -57,7 +57,7 @@ func (l *layer) routeFromDevice(p piece) {
 	case mqtt.PUBACK, mqtt.PUBREC, mqtt.PUBCOMP:
 		l.receiver = l.routeAck(l.t.loop.Now(), p)
 	case mqtt.PUBLISH:
-		if p.qos == 2 {
+		if l.noteRetained(p); p.qos == 2 {
 			l.published[p.id] = true
 		}
 	case mqtt.PUBREL:

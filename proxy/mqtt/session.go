@@ -63,6 +63,19 @@ func ParsePublishHead(packet []byte) (p Publish, ok bool) {
 	return Publish{Topic: w.Topic, Payload: w.Payload, QoS: w.QoS, ID: w.ID, Retain: w.Retain, Dup: w.Dup}, !c.Failed
 }
 
+// ParseMessage returns the topic of a PUBLISH, and as much of its payload as packet has. Both are nil if the payload
+// does not begin within packet. The slices point into packet.
+func ParseMessage(packet []byte, v Version) (topic, payload []byte) {
+	c := wire.SkipHeader(packet)
+	if c.Failed {
+		return nil, nil
+	}
+	if w := c.TakePublish(packet[0], v == V5); !c.Failed {
+		return w.Topic, w.Payload
+	}
+	return nil, nil
+}
+
 // ParseAck reads a PUBACK, PUBREC, PUBREL or PUBCOMP (§3.4 to §3.7). id is 0 if the packet is too short.
 func ParseAck(packet []byte) (id uint16, code byte) {
 	c := wire.SkipHeader(packet)
