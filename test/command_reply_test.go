@@ -8,6 +8,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/test/harness"
+	"github.com/turnout-mqtt/turnout/test/harness/fleet"
 )
 
 // addSeparateBrokers adds a cluster that carries sessions between nodes that share nothing.
@@ -135,6 +136,11 @@ func TestRepliesFollowTheirDevices(t *testing.T) {
 	w.answerCommand("separate", results)
 
 	results = startAt("shared", "east")
+	w.eventually("the outcome, for which the gateway reads the device's session", func() (bool, string) {
+		return slices.ContainsFunc(w.fleet.Gateways(), func(g *fleet.Gateway) bool {
+			return strings.Contains(w.metrics(g), `turnout_commands_total{cluster="east"`)
+		}), ""
+	})
 	nodes := east.cluster.Nodes()
 	lost := findNode("shared", nodes)
 	if err := nodes[lost].Stop(); err != nil {
