@@ -147,13 +147,24 @@ func (t *Topology) editSession(devices *deviceTable, c *SessionChange) (e sessio
 		s.phase = phaseRefused
 	}
 	exists, noted := t.byID[c.At.Cluster] != nil && t.knowsPlace(c.At), t.CarriesFrom(c.At.Cluster, home.Cluster)
-	if c.Connect && exists && (noted || !s.isEmpty()) {
+	learns := exists && t.Features >= Level7
+	if !noted && s.isEmpty() {
+		if learns {
+			e.editNotes(t, devices.sessions, slot, c)
+		}
+		return e, true
+	}
+	if c.Connect && exists {
+		keeps := noted
+		if learns {
+			keeps = t.SharesSessions(s.At, c.At) || t.canCarry(s.At, home.Cluster)
+		}
 		t.switchSession(s, c.At, home)
-		if s.Clean = c.Clean; s.Clean || !noted {
+		if s.Clean = c.Clean; s.Clean || !keeps {
 			s.clearSubscriptions(s.Clean && noted)
 		}
 	}
-	if noted && !s.Clean && t.SharesSessions(s.At, c.At) {
+	if (noted || learns) && !s.Clean && t.SharesSessions(s.At, c.At) {
 		e.changeSubscriptions(t, devices.sessions, c)
 	}
 	for i := range s.Left {
@@ -225,6 +236,9 @@ func (t *Topology) keepSessions(old, r *row, revert MoveID) {
 			continue
 		}
 		s := t.sessionAt(old, slot)
+		if s.isEmpty() && old.sessions.at(slot).notesOnly { // the notes stay true, because the broker keeps the session
+			continue
+		}
 		// A binding only follows its device: the switch may have been written first.
 		bound := home.Node != 0 && revert == 0 && (was.Cluster == home.Cluster || s.At == home)
 		switch {

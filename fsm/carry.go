@@ -43,11 +43,12 @@ type StoredSession struct {
 	Left     []LeftPlace // oldest first
 	Presumed bool        // no gateway has seen the device at At
 
-	set     setID
-	serials serials
-	gap     bool // a gateway saw a subscription that it could not note, so stated ones do not complete the set
-	phase   sessionPhase
-	revert  MoveID // the revert that changed the home last; a move in the forward direction has its MoveMark
+	notesOnly bool // see carry_notes.go
+	set       setID
+	serials   serials
+	gap       bool // a gateway saw a subscription that it could not note, so stated ones do not complete the set
+	phase     sessionPhase
+	revert    MoveID // the revert that changed the home last; a move in the forward direction has its MoveMark
 }
 
 // sessionPhase says how a session relates to the last change of its device's home.
@@ -177,11 +178,14 @@ func (t *Topology) hasForeignSession(r *row, tenant Tenant) bool {
 // to have one at its home.
 func (t *Topology) sessionAt(r *row, slot int) StoredSession {
 	s := r.sessions.at(slot)
-	if s.At.Cluster == 0 {
+	if s.At.Cluster == 0 || s.notesOnly {
 		home := r.homeAt(slot)
 		if c := t.byID[home.Cluster]; c != nil && c.Spec.CarrySessions && (home.Node != 0 || c.Spec.NotSticky) {
-			s.At, s.Presumed = home, true
+			return t.presumeSession(home, s)
 		}
+	}
+	if s.notesOnly {
+		return StoredSession{}
 	}
 	return s
 }

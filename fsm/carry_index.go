@@ -117,7 +117,9 @@ func (x *sessionIndex) replaceRow(old, now *row) {
 func (x *sessionIndex) countRow(r *row, n int) {
 	for slot, u := 0, uvarints(r.sessions); u != ""; slot++ {
 		s := u.nextSession()
-		x.countUser(s.set, n)
+		if x.countUser(s.set, n); s.notesOnly {
+			continue
+		}
 		if s.At.Cluster != 0 && (!s.Clean || s.phase == phaseDue) { // a clean device still has its retained messages
 			addCount(x.held, s.At.Cluster, n)
 		}

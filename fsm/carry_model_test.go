@@ -34,6 +34,7 @@ func (o operator) makeNoteSessions() Command {
 type sessionState struct {
 	At              Place
 	Clean, Complete bool
+	Gap, NotesOnly  bool
 	Left            []LeftPlace
 	Set             subscriptionSet
 }
@@ -43,7 +44,7 @@ func listSessionStates(t *Tables) (states []sessionState) {
 		r, _ := t.devices.get(d.Key)
 		for _, s := range r.sessions.decode() {
 			set := t.devices.sessions.sets[s.set].set.withSerials(s.serials)
-			states = append(states, sessionState{s.At, s.Clean, s.Complete, s.Left, set})
+			states = append(states, sessionState{s.At, s.Clean, s.Complete, s.gap, s.notesOnly, s.Left, set})
 		}
 	}
 	return states

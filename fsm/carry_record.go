@@ -16,8 +16,9 @@ const (
 	sessionReverted  = 0b1_0000
 	sessionLeftShift = 5
 	sessionLeftMask  = 0b1111
-	sessionGap       = 1 << 9 // this and the next: Level7
+	sessionGap       = 1 << 9 // this and the following: Level7
 	sessionSerials   = 1 << 10
+	sessionNotesOnly = 1 << 11
 
 	maxSessionListBytes = (1 + MaxOtherHomes) * (1 + MaxLeftPlaces) * (5*binary.MaxVarintLen64 + MaxOutdatedBytes)
 )
@@ -48,7 +49,7 @@ func (u *uvarints) nextSession() StoredSession {
 	s := StoredSession{At: u.nextPlace()}
 	flags := u.next()
 	s.Clean, s.Complete = flags&sessionClean != 0, flags&sessionComplete != 0
-	s.gap = flags&sessionGap != 0
+	s.gap, s.notesOnly = flags&sessionGap != 0, flags&sessionNotesOnly != 0
 	s.phase, s.set = sessionPhase(flags&sessionPhaseMask), setID(u.next())
 	if flags&sessionReverted != 0 {
 		s.revert = MoveID(u.next())
@@ -81,6 +82,9 @@ func (s *StoredSession) append(dst []byte) []byte {
 	}
 	if s.serials != "" {
 		flags |= sessionSerials
+	}
+	if s.notesOnly {
+		flags |= sessionNotesOnly
 	}
 	if s.gap {
 		flags |= sessionGap

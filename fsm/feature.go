@@ -67,7 +67,7 @@ func (t *Tables) applyRaiseFeatures(index uint64, c *RaiseFeatures) Result {
 		next.Features = c.Level
 		if topo.Features < Level7 && c.Level >= Level7 {
 			t.healSplitRecords(next, index)
-			t.devices.takeSerials()
+			t.devices.upgradeSessions(next)
 		}
 		t.topo.Store(next)
 	}

@@ -60,11 +60,11 @@ func (o Rebase) Copy(r io.Reader, w io.Writer) (SnapshotInfo, error) {
 	p.restoreMoves(o.Changes.moves, theirs != ours, o.Index, o.Author)
 	p.changes = o.history(p)
 	if p.topo.Features < Level7 && o.Onto.Features >= Level7 {
-		p.devices.takeSerials()
+		p.devices.upgradeSessions(p.topo)
 	}
 	p.topo = o.topology(p.topo)
 	p.index = o.Index
-	if o.Sessions != nil && theirs == ours && p.topo.CarriesSessions() {
+	if o.Sessions != nil && theirs == ours && (p.topo.CarriesSessions() || p.topo.Features >= Level7) {
 		p.mergeSessions(o.Sessions.rows.Load())
 	}
 	p.devices.dropOrders()

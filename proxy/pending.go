@@ -53,26 +53,27 @@ type pendingConn struct {
 
 	in []byte // an incomplete header or CONNECT
 
-	packet    []byte // the CONNECT as the device sent it
-	begun     Moment // when that was complete
-	early     []byte // what the device sent after it, up to maxEarlyBytes
-	version   mqtt.Version
-	maxPacket uint32 // the device's Maximum Packet Size, 0 for no limit
-	keepAlive uint16 // seconds, 0 for none
-	assigned  bool   // the broker chose the client identifier, and the device had no key before
-	waiting   bool   // for the end of the device's last session
-	asking    bool   // the registry is asked about the device
-	asked     bool   // answer is what it said, if anything
-	answer    Answer
-	clean     bool   // the device asked for a new session
-	delayed   bool   // the device has a will, with a delay
-	clientID  string // at most maxShownID bytes
-	username  string // the same; empty without a connection log
-	key       fsm.DeviceKey
-	tenant    fsm.Tenant
-	admitted  bool   // Admission.Leave is due
-	index     uint64 // Raft index that the tables had reached when the record was read
-	decision  route.Decision
+	packet     []byte // the CONNECT as the device sent it
+	begun      Moment // when that was complete
+	early      []byte // what the device sent after it, up to maxEarlyBytes
+	version    mqtt.Version
+	maxPacket  uint32 // the device's Maximum Packet Size, 0 for no limit
+	keepAlive  uint16 // seconds, 0 for none
+	assigned   bool   // the broker chose the client identifier, and the device had no key before
+	waiting    bool   // for the end of the device's last session
+	asking     bool   // the registry is asked about the device
+	asked      bool   // answer is what it said, if anything
+	answer     Answer
+	clean      bool   // the device asked for a new session
+	delayed    bool   // the device has a will, with a delay
+	persistent bool   // the device asked for a session that outlasts the connection
+	clientID   string // at most maxShownID bytes
+	username   string // the same; empty without a connection log
+	key        fsm.DeviceKey
+	tenant     fsm.Tenant
+	admitted   bool   // Admission.Leave is due
+	index      uint64 // Raft index that the tables had reached when the record was read
+	decision   route.Decision
 
 	tried       int  // candidates tried or skipped
 	postponed   int  // candidates moved to the end of the list

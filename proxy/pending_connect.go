@@ -43,6 +43,7 @@ func (p *pendingConn) parseConnect(b []byte) bool {
 	if p.g.connections != nil {
 		p.username = shown(c.Username)
 	}
+	p.persistent = c.SessionExpiry > 0 || c.Version != mqtt.V5 && !c.CleanStart
 	p.clean, p.delayed = c.CleanStart, c.HasWill && c.Will.DelayInterval > 0
 	p.begun = p.g.sessions.Clock.Next()
 	p.stage, p.deadline = stageAttempt, p.ls.loop.Now().Add(p.g.cfg.ConnectTimeout)

@@ -44,7 +44,7 @@ func (p *pendingConn) handOver() {
 	g.monitor.NoteAccepted(place.Cluster, place.Node, p.identifyDevice())
 	p.noteSession(string(u.node.Name))
 	pair := relay.Pair{Device: p.dev, Upstream: u.conn, Framer: p.framer, Tally: g.traffic.cluster(place.Cluster), Rules: g.rules}
-	if g.carrier.Enabled() {
+	if g.carrier.Wants(p.key, p.tenant, place.Cluster, p.persistent) {
 		u.answer = p.attachCarrier(&info, &pair)
 	}
 	p.attempt, p.admitted = attempt{}, false // the session owns both now

@@ -1,10 +1,10 @@
 // Package carry makes a persistent MQTT session follow its device from one broker to another.
 //
 // A listener calls [Carrier.Attach] when a broker, the target, has accepted a device. The carrier then notes the
-// device's subscriptions (notes.go). If the session is at another broker, a source, it also starts a transfer
-// (transfer.go). That resumes the old session (source.go), subscribes at the target (restore.go), answers the device
-// (greeting.go), switches the publishes (switch.go), and drains and deletes the old session (drain.go, proof.go). It
-// shows both brokers to the relay as one (layer.go, merge.go).
+// device's subscriptions (notes.go), also where no cluster carries sessions. If the session is at another broker, a
+// source, it also starts a transfer (transfer.go). That resumes the old session (source.go), subscribes at the target
+// (restore.go), answers the device (greeting.go), switches the publishes (switch.go), and drains and deletes the old
+// session (drain.go, proof.go). It shows both brokers to the relay as one (layer.go, merge.go).
 //
 // The package stores neither messages nor credentials, and acknowledges no queued message in the device's place.
 // Everything about one device runs on its event loop. DESIGN.md has the reasons.
@@ -67,8 +67,26 @@ func (c *Carrier) Close() {
 	c.calls.Wait()
 }
 
-// Enabled reports whether any cluster carries sessions. If none does, the caller skips Attach.
+// Enabled reports whether any cluster carries sessions.
 func (c *Carrier) Enabled() bool { return c.ledger != nil && c.tables.Topology().CarriesSessions() }
+
+// Wants reports whether the caller must call Attach for a device that a cluster has accepted. persistent says that the
+// device asked for a session that outlasts the connection.
+func (c *Carrier) Wants(key fsm.DeviceKey, tenant fsm.Tenant, at fsm.ClusterID, persistent bool) bool {
+	topo := c.tables.Topology()
+	if c.ledger == nil || topo.CarriesSessions() || topo.Features < fsm.Level7 {
+		return c.Enabled()
+	}
+	if cluster := topo.ClusterByID(at); persistent && cluster != nil && !cluster.Spec.NotSticky {
+		return true // its record may be on the way
+	}
+	if persistent {
+		_, recorded := c.tables.Device(key)
+		return recorded
+	}
+	noted, _ := c.tables.NotedSession(key, tenant) // a clean session ends the noted one
+	return noted.Cluster != 0
+}
 
 // Hurry ends the transfers that only wait, because their sessions are about to leave this process. It lasts a minute.
 func (c *Carrier) Hurry() { c.hurried.Store(new(time.Now())) }
@@ -110,14 +128,17 @@ func (c *Carrier) Attach(a Arrival, pair *relay.Pair, answer []byte) []byte {
 		return answer
 	}
 	stored := c.tables.StoredSession(a.Owner.Key, a.Owner.Tenant)
-	watched := c.tables.Topology().CarriesFrom(a.At.Cluster, cmp.Or(a.StandbyOf, a.At.Cluster))
+	notedAt, complete := c.tables.NotedSession(a.Owner.Key, a.Owner.Tenant)
+	topo, persistent := c.tables.Topology(), isPersistent(&connect, &connack)
+	watched := topo.CarriesFrom(a.At.Cluster, cmp.Or(a.StandbyOf, a.At.Cluster)) ||
+		topo.Features >= fsm.Level7 && (persistent || notedAt.Cluster != 0)
 	if !watched && stored.At == (fsm.Place{}) && len(stored.Left) == 0 {
 		return answer
 	}
 	n := &notes{ledger: c.ledger, owner: a.Owner, at: a.At, version: connect.Version}
-	arrived := fsm.SessionChange{Connect: true, Clean: !isPersistent(&connect, &connack), From: stored.At}
+	arrived := fsm.SessionChange{Connect: true, Clean: !persistent, From: stored.At}
 	from := c.tables.SessionSources(a.Owner.Key, a.Owner.Tenant, a.At)
-	if watched && !arrived.Clean || len(from) > 0 {
+	if persistent || len(from) > 0 {
 		pair.Tally = pair.Tally.WithTap(n)
 	}
 	c.places.noteAnswer(a.At)
@@ -133,7 +154,7 @@ func (c *Carrier) Attach(a Arrival, pair *relay.Pair, answer []byte) []byte {
 	case connect.CleanStart:
 		arrived.Reset = true
 	case connack.SessionPresent, connect.Version == mqtt.V31: // 3.1 has no such flag
-	case stored.Complete && !stored.Clean && c.tables.Topology().SharesSessions(stored.At, a.At):
+	case complete && topo.SharesSessions(notedAt, a.At):
 		n.resetDue = true
 	default:
 		arrived.Reset = true

@@ -154,7 +154,7 @@ func (s *source) judgeCarry() fsm.CarryOutcome {
 	switch {
 	case s.absent && !s.t.resumed:
 		return fsm.CarryNoSession
-	case !s.t.restore.complete:
+	case !s.t.restore.complete && !s.t.hasConfirmedFilters():
 		return fsm.CarryUnknownSubscriptions
 	case s.t.restore.denied:
 		return fsm.CarryFilterDenied

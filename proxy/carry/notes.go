@@ -26,7 +26,7 @@ type notes struct {
 	// does, so the set stays until the device subscribes again.
 	resetDue bool
 	asked    *requests // nil while no request is open
-	// admit, if set, is asked whether to record a change. A transfer sets it until it has recorded the device's arrival.
+	// admit, if set, is asked whether to record a change. Only a transfer sets it.
 	admit func(*fsm.SessionChange) bool
 }
 

@@ -19,6 +19,7 @@ const (
 type restore struct {
 	waiting  []sentFilter
 	granted  []fsm.Subscription
+	repeats  repeats
 	inPlace  bool // an earlier connection has restored them
 	complete bool // all subscriptions of the old session are known
 	denied   bool // the target has refused one

@@ -25,6 +25,7 @@ func (t *transfer) mayAnnounce() bool {
 // admitChange is called when the device subscribes or unsubscribes before its arrival is recorded. The tables take such
 // a change only after the arrival.
 func (t *transfer) admitChange(c *fsm.SessionChange) bool {
+	t.compareChange(c)
 	isNew := func(s fsm.Subscription) bool { return !slices.Contains(t.restore.granted, s) }
 	repeats := len(c.Unsubscribe) == 0 && !c.Incomplete && !slices.ContainsFunc(c.Subscribe, isNew)
 	if repeats && t.backlog.flowing {
@@ -46,6 +47,7 @@ func (t *transfer) announce() {
 	t.arrived.Reset = known && !t.subscribed.IsZero() && !t.restore.inPlace
 	t.arrived.Subscribe = t.restore.granted
 	t.notes.record(t.arrived)
+	t.notes.admit = t.compareChange
 }
 
 // withholdSession leaves everything at a holder that has refused the login, which may be that of somebody else with the

@@ -145,7 +145,7 @@ func TestMessagesWaitForASleepingDevice(t *testing.T) {
 	s.expect("cluster remove west --force", "removed", "no such cluster")
 }
 
-// The device subscribed before the setting was on, so only the broker knows its subscriptions.
+// The device subscribed before it came through a gateway, so only the broker knows its subscriptions.
 func TestRabbitMQListsSubscriptions(t *testing.T) {
 	rabbit, err := harness.RabbitMQ(t.Context(), harness.RabbitMQOptions{Dir: t.TempDir(), Nodes: 1})
 	if err != nil {
@@ -157,15 +157,17 @@ func TestRabbitMQListsSubscriptions(t *testing.T) {
 	s := startSleeper(t, 1)
 	s.addCluster("west",
 		fmt.Sprintf("--credential env:RABBIT --management-url %s --node %s=%s", n.ManagementURL, n.Name, n.Address))
-	s.carryUnnotedSession("could not be listed")
+	s.carryUnnotedSession(n.Address, "could not be listed")
 }
 
 // carryUnnotedSession moves a device out of west, which has an API and does not carry sessions yet.
-func (s *sleeper) carryUnnotedSession(retainedOutcome string) {
+func (s *sleeper) carryUnnotedSession(west, retainedOutcome string) {
 	east := startMosquittoWithACL(s.t, "#")
 	s.addCluster("east", "--node n="+east)
 	s.expect("device assign pump west", "assigned")
-	pump := s.wake("+/pump/cmd", pumpConfig)
+	direct := harness.DeviceOptions{Address: west, ClientID: "pump", Subscribe: []string{"+/pump/cmd", pumpConfig}}
+	connectClient(s.t, direct).Disconnect()
+	pump := s.wake()
 	publishRetained(s.t, pump, pumpConfig, "config")
 	s.expect("move start --from west --to east --dry-run", "1 of the devices lose the subscriptions")
 	s.expect("cluster set west --carry-sessions", "changed")

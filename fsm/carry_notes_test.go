@@ -1,0 +1,90 @@
+package fsm
+
+import "testing"
+
+func TestNotesWithoutTheSettingChangeNothingElse(t *testing.T) {
+	w := learning(t, 2)
+	w.must(w.connect("d0", "w1", "to/d0"), w.connect("d1", "w1", "to/d1"), w.connect("b", "e1", "to/b"))
+	w.unchanged(w.connect("d0", "w1"))
+	w.unchanged(w.subscribe("d0", "w1", "to/d0"))
+	w.must(w.batch("d0", "d1"), w.connect("d1", "e1", "to/d1"))
+	w.wantCarried("")
+	for _, key := range []DeviceKey{"d0", "d1", "b"} {
+		w.wantSources(key, "e2")
+		if s := w.StoredSession(key, Tenant{}); !s.isEmpty() {
+			t.Errorf("%s has the session %+v", key, s)
+		}
+	}
+	w.must(&ChangeMove{Move: 1, Action: MoveCancel}, assign("d0", "west"), assign("d1", "west"), assign("b", "west"))
+	w.must(&RemoveCluster{Name: "east"})
+	sound(t, w.reborn().Tables)
+}
+
+func TestCleanSessionsLeaveNoNotes(t *testing.T) {
+	w := learning(t, 1)
+	clean := w.connect("d0", "w1")
+	clean.Changes[0].Clean, clean.Changes[0].Reset = true, true
+	w.unchanged(clean)
+	w.must(w.connect("d0", "w1", "to/d0"), clean)
+	if r, _ := w.devices.get("d0"); r.sessions != "" {
+		t.Errorf("sessions %q", r.sessions)
+	}
+	w.wantSets(0)
+}
+
+func TestNotesFromBeforeTheSetting(t *testing.T) {
+	for name, c := range map[string]struct {
+		history func(*world)
+		want    string
+	}{
+		"asleep":  {func(*world) {}, "a:1"},
+		"changed": {func(w *world) { w.must(w.subscribe("d0", "w1", "b"), w.unsubscribe("d0", "w1", "a")) }, "b:1"},
+		"moved and reverted": {func(w *world) {
+			w.must(w.batch("d0"), &ChangeMove{Move: 1, Action: MoveRevert})
+			w.must(w.batch("d0"))
+		}, "a:1"},
+		"at another broker":           {func(w *world) { w.must(w.connect("d0", "w2", "b")) }, "b:1 ?"},
+		"back from there":             {func(w *world) { w.must(w.connect("d0", "w2", "b"), w.connect("d0", "w1")) }, "?"},
+		"late note of another broker": {func(w *world) { w.unchanged(w.subscribe("d0", "w2", "b")) }, "a:1"},
+		"on, off and changed": {func(w *world) {
+			w.separateBrokers("west")
+			w.must(w.connect("d0", "w1"))
+			w.separateBrokers()
+			w.must(w.connect("d0", "w1"), w.subscribe("d0", "w1", "b"))
+		}, "a:1 b:1"},
+		"on, off and at another broker": {func(w *world) {
+			w.separateBrokers("west")
+			w.must(w.connect("d0", "w1"))
+			w.separateBrokers()
+			w.must(w.connect("d0", "w2"))
+		}, "?"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := learning(t, 1)
+			w.must(w.connect("d0", "w1", "a"))
+			c.history(w)
+			w.separateBrokers("west")
+			w.wantSubscriptions("d0", c.want)
+		})
+	}
+}
+
+func TestNotedSessionIsCarried(t *testing.T) {
+	w := learning(t, 1)
+	w.must(w.connect("d0", "w1", "a"))
+	w.separateBrokers("west")
+	w.must(w.batch("d0"))
+	w.wantCarried("1 not_connected")
+	w.wantSources("d0", "e1", "w1")
+	w.wantSubscriptions("d0", "a:1")
+}
+
+func TestUpgradeForgetsOutdatedNotes(t *testing.T) {
+	w := carrying(t, 1, "west", "east")
+	w.must(w.connect("d0", "w1", "a"), w.connect("b", "e1", "a"))
+	w.separateBrokers("east")
+	w.must(&RaiseFeatures{Level: Level7})
+	w.separateBrokers("west", "east")
+	w.wantSubscriptions("d0", "?")
+	w.wantSubscriptions("b", "a:1")
+}
