@@ -102,7 +102,7 @@ func (l *losses) listWarnings(topo *fsm.Topology, to *fsm.Cluster) (out []string
 				"cluster %s; \"turnout cluster set %[2]s --carry-sessions\" carries them", l.leaving[from.ID], from.Name)
 			continue
 		}
-		if n := l.unknown[from.ID]; n > 0 && from.Spec.Driver != fsm.DriverEMQX && from.Spec.Driver != fsm.DriverRabbitMQ {
+		if n := l.unknown[from.ID]; n > 0 && from.Spec.Driver != fsm.DriverEMQX { // EMQX lists them exactly
 			remedy := fmt.Sprintf("\"turnout cluster set %s --device-subscriptions 'devices/{key}/cmd,...'\" states them",
 				from.Name)
 			if len(from.Spec.DeviceSubscriptions) > 0 {
