@@ -15,6 +15,7 @@ type holding struct {
 	record  record
 	stored  Message            // the record as the broker has it
 	marks   map[string]Message // by the topic that has changed
+	denied  bool               // the broker denies the topics of gateways
 	hidden  []string           // the device's filters that the channel may not read; see Copy.checkReading
 }
 
@@ -27,7 +28,7 @@ func (c *Copy) readHolding(ctx context.Context, b Brokers, at fsm.Place, known [
 		return nil, err
 	}
 	h := &holding{Listing: all, place: at, stored: all.Messages[recordTopic], marks: map[string]Message{}}
-	h.record = parseRecord(h.stored.Payload)
+	h.record, h.denied = parseRecord(h.stored.Payload), slices.Contains(h.Unlisted, recordTopic)
 	maps.DeleteFunc(h.record.Topics, func(topic string, _ version) bool { return !c.isInScope(topic) })
 	if h.Unlisted = slices.DeleteFunc(h.Unlisted, isOwnTopic); len(h.Unlisted) > 0 {
 		topics := slices.AppendSeq(slices.Concat(c.exact, known), maps.Keys(h.record.Topics))

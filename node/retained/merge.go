@@ -224,7 +224,7 @@ func (r *run) recordSources(ctx context.Context, sources []*holding) (wait func(
 		if maps.Equal(versions, parseRecord(h.stored.Payload).Topics) {
 			continue
 		}
-		if h.record.Topics = versions; !slices.ContainsFunc(h.Unlisted, isExact) {
+		if h.record.Topics = versions; !h.denied {
 			write := Request{Publish: append([]Message{h.record.encode(r.key)}, h.listMarkDeletions()...)}
 			writing.Go(func() { _, _ = r.brokers.Exchange(ctx, h.place, write) }) // without it, less is deleted
 		}
@@ -304,8 +304,8 @@ func (r *run) writeChoices(ctx context.Context, choices map[string]choice, write
 // storeRecord does not fail the copy: without a record, nothing is deleted. It removes the marks that the record covers.
 func (r *run) storeRecord(ctx context.Context) {
 	next, old := r.record.encode(r.key), r.target.stored
-	if slices.ContainsFunc(r.target.Unlisted, isExact) {
-		return // the broker denies the topics of gateways
+	if r.target.denied {
+		return
 	}
 	if next.Payload != old.Payload {
 		result, err := storeMessages(ctx, r.brokers, r.To, []Message{next}, map[string]Message{next.Topic: old})

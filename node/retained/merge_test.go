@@ -214,3 +214,22 @@ func TestDevicesShareTheQuestionsThatAreTheSame(t *testing.T) {
 		}
 	})
 }
+
+func TestWideSharedFilterIsListedOnce(t *testing.T) {
+	simulate(t, quirks{}, func(w *world) {
+		for i := range MaxMessages + 1 {
+			w.brokers[west].values[fmt.Sprint("garden/", i)] = "1"
+		}
+		cache, b := &Cache{}, &counting{Store: w.store}
+		for _, key := range []fsm.DeviceKey{"first", "second"} {
+			b.exchanges.Store(0)
+			if r := w.copySubscribed(cache, b, key, "garden/#"); !slices.Equal(r.Conflicts, []string{"garden/#"}) {
+				w.t.Errorf("%+v", r)
+			}
+			time.Sleep(time.Minute)
+		}
+		if n, got := b.exchanges.Load(), w.brokers[east].listValues("garden/"); n != 2 || len(got) > 0 {
+			w.t.Errorf("the second device costs %d round trips, and the new broker has %d values", n, len(got))
+		}
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -13,8 +14,8 @@ import (
 )
 
 const (
-	sharedTime = 10 * time.Second // for which the copy of a shared filter counts for all devices
-	failedTime = time.Minute      // after which a wildcard that could not be listed is tried again
+	sharedTime   = 10 * time.Second // for which the copy of a shared filter counts for all devices
+	overflowTime = 10 * time.Minute // after which a wildcard that matched too much is tried again
 )
 
 // copyShared copies the retained messages that the device subscribes to outside its own topics. It notes what stays
@@ -31,8 +32,8 @@ func (r *run) copyShared(ctx context.Context) {
 			copying.Go(func() {
 				stayed[i], errs[i] = r.Cache.ask(ctx, question{filter, r.From, r.To}, func() ([]string, time.Duration, error) {
 					topics, err := r.copyFilter(ctx, filter)
-					if err != nil && hasWildcard(filter) && !errors.Is(err, errNotStored) {
-						return []string{filter}, failedTime, nil // it may match more than a broker can list
+					if hasWildcard(filter) && isOverflow(err) {
+						return []string{filter}, overflowTime, nil
 					}
 					return topics, sharedTime, err
 				})
@@ -49,6 +50,11 @@ func (r *run) copyShared(ctx context.Context) {
 		}
 		r.stayed = append(r.stayed, stayed[i]...)
 	}
+}
+
+// isOverflow reports whether a listing may have matched too much. A full queue drops the end marker too.
+func isOverflow(err error) bool {
+	return errors.Is(err, errTooLarge) || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded)
 }
 
 // spansDevices reports whether a wildcard may stand for the keys of devices. Listing it would fetch the values and the
