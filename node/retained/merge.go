@@ -59,12 +59,13 @@ func (r *run) mergeSources(ctx context.Context) error {
 	if len(r.record.Topics) > 0 || r.target.stored.Payload != "" || failure != nil {
 		r.storeRecord(ctx)
 	}
+	for _, h := range sources {
+		r.copyShared(ctx, h.place)
+	}
 	if failure != nil {
 		r.asked = r.Sources[len(sources)]
-		return failure
 	}
-	r.copyShared(ctx)
-	return nil
+	return failure
 }
 
 // readTarget brings the record up to date with the target. Changes before the switch are from the previous stay.

@@ -150,7 +150,7 @@ func (w *world) copySubscribed(cache *Cache, b Brokers, key fsm.DeviceKey, filte
 	return c.Run(w.t.Context(), b)
 }
 
-func TestSharedTopicsAreCopiedButNeverReplaced(t *testing.T) {
+func TestSharedTopicsAreNotReplacedWithoutProof(t *testing.T) {
 	simulate(t, quirks{}, func(w *world) {
 		w.Bind("other", "west", "n")
 		w.brokers[west].values = values{
@@ -232,4 +232,37 @@ func TestWideSharedFilterIsListedOnce(t *testing.T) {
 			w.t.Errorf("the second device costs %d round trips, and the new broker has %d values", n, len(got))
 		}
 	})
+}
+
+func TestSharedTopicFollowsWhileOneBrokerChangesIt(t *testing.T) {
+	for _, filter := range []string{"serials/7", "serials/#"} {
+		simulate(t, quirks{}, func(w *world) {
+			set := func(broker int, payload string) {
+				w.brokers[broker].change(func() { w.brokers[broker].values["serials/7"] = payload })
+			}
+			move := func(from, to int, outcome fsm.RetainedOutcome, want string) {
+				w.t.Helper()
+				c := NewCopy(w.Tables.Tables, pump, placeOf(from), placeOf(to), []fsm.Subscription{{Filter: filter}})
+				r := c.Run(w.t.Context(), w.store)
+				if got := w.brokers[to].listValues("serials/")["serials/7"]; r.Outcome != outcome || got != want {
+					w.t.Fatalf("%s: %+v with %q, want %v with %q", filter, r, got, outcome, want)
+				}
+			}
+			set(west, "1")
+			move(west, east, fsm.RetainedCopied, "1")
+			set(east, "2")
+			move(west, east, fsm.RetainedCopied, "2") // another device
+			move(east, north, fsm.RetainedCopied, "2")
+			move(north, west, fsm.RetainedCopied, "2")
+			set(west, "")
+			move(west, east, fsm.RetainedCopied, "")
+			set(east, "3")
+			move(east, west, fsm.RetainedCopied, "3")
+			w.brokers[west].restartEmpty()
+			move(west, east, fsm.RetainedCopied, "3")
+			set(east, "4")
+			set(north, "5")
+			move(east, north, fsm.RetainedConflict, "5")
+		})
+	}
 }

@@ -1,7 +1,9 @@
 package retained
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"maps"
 	"os"
@@ -14,13 +16,13 @@ import (
 )
 
 const (
-	sharedTime   = 10 * time.Second // for which the copy of a shared filter counts for all devices
+	sharedTime   = time.Second      // for which the copy of a shared filter counts for all devices
 	overflowTime = 10 * time.Minute // after which a wildcard that matched too much is tried again
 )
 
 // copyShared copies the retained messages that the device subscribes to outside its own topics. It notes what stays
 // behind as conflicts.
-func (r *run) copyShared(ctx context.Context) {
+func (r *run) copyShared(ctx context.Context, from fsm.Place) {
 	stayed, errs := make([][]string, len(r.subscribed)), make([]error, len(r.subscribed))
 	var copying sync.WaitGroup
 	for i, filter := range r.subscribed {
@@ -30,8 +32,8 @@ func (r *run) copyShared(ctx context.Context) {
 			stayed[i] = []string{filter}
 		default:
 			copying.Go(func() {
-				stayed[i], errs[i] = r.Cache.ask(ctx, question{filter, r.From, r.To}, func() ([]string, time.Duration, error) {
-					topics, err := r.copyFilter(ctx, filter)
+				stayed[i], errs[i] = r.Cache.ask(ctx, question{filter, from, r.To}, func() ([]string, time.Duration, error) {
+					topics, err := r.copyFilter(ctx, from, filter)
 					if hasWildcard(filter) && isOverflow(err) {
 						return []string{filter}, overflowTime, nil
 					}
@@ -67,47 +69,113 @@ func (r *run) spansDevices(filter string) bool {
 	})
 }
 
-// copyFilter gives the target the values that it lacks, and returns the topics and filters that stay behind. Clients
-// may write a shared topic at both brokers, so nothing says which of two values is newer, and none is replaced. The
-// target gets a receipt for each copy, so that the next device does not bring back a value that was deleted since.
-func (r *run) copyFilter(ctx context.Context, filter string) (stayed []string, _ error) {
-	source, err := r.brokers.Exchange(ctx, r.From, Request{Filters: []string{filter}})
-	if err != nil {
-		return nil, err
+// sharedValues are the retained messages of one broker for a shared filter.
+type sharedValues struct {
+	Listing
+	place fsm.Place
+}
+
+// readReceipt returns the version that the broker had after the last copy of a topic. Its Count is 0 if there was none.
+func (v *sharedValues) readReceipt(topic string) (receipt version, changed bool) {
+	if json.Unmarshal([]byte(v.Messages[nameReceipt(topic)].Payload), &receipt) != nil {
+		receipt = version{}
 	}
-	if len(source.Unlisted) > 0 || (len(source.Messages) == 0 || hasWildcard(filter)) && !r.readsAnyTopic(ctx, r.From) {
-		stayed = []string{filter}
+	return receipt, receipt.Digest != digestPayload(v.Messages[topic].Payload)
+}
+
+func (v *sharedValues) listReceiptChange(topic string, next version) []Message {
+	if old, _ := v.readReceipt(topic); old == next {
+		return nil
 	}
-	maps.DeleteFunc(source.Messages, func(topic string, _ Message) bool {
-		return isOwnTopic(topic) || r.fitsOtherDevice(topic) || matchesAny(r.filters, topic)
-	})
+	payload, _ := json.Marshal(next) // it has only numbers
+	return []Message{{Topic: nameReceipt(topic), Payload: string(payload), QoS: 1}}
+}
+
+// listShared returns the values of both brokers with their receipts, and the topics that either one has.
+func (r *run) listShared(ctx context.Context, from fsm.Place, filter string) (both [2]sharedValues, _ []string, err error) {
+	first, topics := Request{Filters: []string{filter}}, map[string]bool{}
+	if isExact(filter) {
+		first.Filters = append(first.Filters, nameReceipt(filter))
+	}
+	for i, place := range []fsm.Place{from, r.To} {
+		both[i].place = place
+		if both[i].Listing, err = r.brokers.Exchange(ctx, place, first); err != nil {
+			return both, nil, err
+		}
+		if isExact(filter) && len(both[0].Messages) == 0 {
+			return both, nil, nil
+		}
+		for topic := range both[i].Messages {
+			if !isOwnTopic(topic) && !r.fitsOtherDevice(topic) && !matchesAny(r.filters, topic) {
+				topics[topic] = true
+			}
+		}
+	}
 	var names Request
-	for topic := range source.Messages {
-		names.Filters = append(names.Filters, topic, nameReceipt(topic))
+	for topic := range topics {
+		names.Filters = append(names.Filters, nameReceipt(topic))
 	}
-	target, err := r.brokers.Exchange(ctx, r.To, names)
+	for i := 0; i < len(both) && hasWildcard(filter) && len(topics) > 0; i++ {
+		receipts, err := r.brokers.Exchange(ctx, both[i].place, names)
+		if err != nil {
+			return both, nil, err
+		}
+		maps.Copy(both[i].Messages, receipts.Messages)
+	}
+	return both, listKeys(topics), nil
+}
+
+// copyFilter brings the changes of a source to the target, and returns the topics and filters that stay behind.
+//
+// Clients may write a shared topic at both brokers. So each copy leaves a numbered receipt at both, and the target's value
+// is replaced or deleted only if it has not changed since its receipt, and the source is ahead of that.
+func (r *run) copyFilter(ctx context.Context, from fsm.Place, filter string) (stayed []string, _ error) {
+	both, topics, err := r.listShared(ctx, from, filter)
 	if err != nil {
 		return nil, err
 	}
-	var values, receipts []Message
-	for _, topic := range listKeys(source.Messages) {
-		m := source.Messages[topic]
-		receipt := Message{Topic: nameReceipt(topic), Payload: hashLevel(m.Payload), QoS: 1}
-		switch old, exists := target.Messages[topic]; {
-		case old.Payload == m.Payload, !exists && target.Messages[receipt.Topic].Payload == receipt.Payload:
-		case exists, slices.Contains(target.Unlisted, topic), !r.readsAnyTopic(ctx, r.To):
-			stayed = append(stayed, topic)
-		default:
-			values, receipts = append(values, m), append(receipts, receipt)
-		}
+	source, target := &both[0], &both[1]
+	believes := func(v *sharedValues) bool {
+		return !slices.Contains(v.Unlisted, filter) && r.readsAnyTopic(ctx, v.place)
 	}
-	for _, writes := range [][]Message{values, receipts} {
-		result, err := storeMessages(ctx, r.brokers, r.To, writes, target.Messages)
-		if stayed = append(stayed, result.unreadable...); err == nil && len(result.dropped) > 0 {
-			err = errNotStored
+	_, named := source.Messages[filter]
+	if !named && !believes(source) || len(topics) > 0 && !believes(target) {
+		return []string{filter}, nil
+	}
+	var values, sourceReceipts, targetReceipts []Message
+	for _, topic := range topics {
+		m := cmp.Or(source.Messages[topic], Message{Topic: topic, QoS: 1})
+		latest, sourceChanged := source.readReceipt(topic)
+		had, targetChanged := target.readReceipt(topic)
+		if sourceChanged {
+			latest = latest.change(digestPayload(m.Payload), foreign)
 		}
-		if err != nil {
+		switch {
+		case target.Messages[topic].Payload == m.Payload:
+			latest.Count = max(latest.Count, had.Count)
+		case !sourceChanged && latest.Count <= had.Count: // the source has nothing new
+			continue
+		case targetChanged || latest.Count <= had.Count:
+			stayed = append(stayed, topic)
+			continue
+		default:
+			values = append(values, m)
+		}
+		sourceReceipts = append(sourceReceipts, source.listReceiptChange(topic, latest)...)
+		targetReceipts = append(targetReceipts, target.listReceiptChange(topic, latest)...)
+	}
+	for _, step := range []struct {
+		at     *sharedValues
+		writes []Message
+	}{{target, values}, {target, targetReceipts}, {source, sourceReceipts}} {
+		result, err := storeMessages(ctx, r.brokers, step.at.place, step.writes, step.at.Messages)
+		switch {
+		case err != nil:
 			return nil, err
+		case len(result.dropped) > 0:
+			return nil, errNotStored
+		case len(result.unreadable) > 0:
+			return append(stayed, filter), nil
 		}
 	}
 	return stayed, nil
