@@ -20,7 +20,7 @@ const (
 	holdWait     = 300 * time.Millisecond // a silent gateway must not delay the device
 	confirmWait  = 6 * time.Second        // for that gateway, before the copy is repeated
 	targetWait   = 3 * time.Second
-	switchWait   = 15 * time.Second
+	notesWait    = 15 * time.Second
 )
 
 // copier copies the retained messages of devices at the right moments.
@@ -50,7 +50,8 @@ type copyJob struct {
 }
 
 // copyBeforeSwitch starts a copy from the place of the session. It waits for the first attempt, or until ctx ends.
-func (c *copier) copyBeforeSwitch(ctx context.Context, o fsm.SessionOwner, to fsm.Place, subs []fsm.Subscription) {
+// The job expects the switch for as long as the carry runs.
+func (c *copier) copyBeforeSwitch(carry, ctx context.Context, o fsm.SessionOwner, to fsm.Place, subs []fsm.Subscription) {
 	s := c.o.Tables.StoredSession(o.Key, o.Tenant)
 	if !slices.Contains(c.o.Tables.SessionSources(o.Key, o.Tenant, to), s.At) {
 		return
@@ -59,6 +60,7 @@ func (c *copier) copyBeforeSwitch(ctx context.Context, o fsm.SessionOwner, to fs
 		targetRead := make(chan struct{})
 		job.TargetRead = sync.OnceFunc(func() { close(targetRead) })
 		c.tasks.start(func(context.Context) { c.runJob(job) })
+		c.tasks.start(func(context.Context) { job.endWithoutSwitch(carry) })
 		awaitClosed(ctx, job.tried)
 		select { // without this reading, values from before and after the switch look alike
 		case <-targetRead:
@@ -68,6 +70,20 @@ func (c *copier) copyBeforeSwitch(ctx context.Context, o fsm.SessionOwner, to fs
 		job.NoteSwitch() // the device may publish from now on
 	} else {
 		c.postpone(o, s.At, 0)
+	}
+}
+
+// endWithoutSwitch cancels the job if the device has given up its connection.
+func (job *copyJob) endWithoutSwitch(carry context.Context) {
+	select {
+	case <-job.connected:
+	case <-job.ctx.Done():
+	case <-carry.Done():
+		ctx, cancel := context.WithTimeout(job.ctx, time.Second)
+		defer cancel()
+		if !awaitClosed(ctx, job.connected) {
+			job.cancel()
+		}
 	}
 }
 
@@ -90,7 +106,7 @@ func (c *copier) noteChange(change *fsm.SessionChange) {
 
 // noteConnect tells a running copy of the switch, or repeats a copy that did not succeed in an earlier connection.
 func (c *copier) noteConnect(o fsm.SessionOwner, at fsm.Place) {
-	if job := c.findJob(o); job != nil && job.To == at {
+	if job := c.findJob(o); job != nil && job.To == at && job.ctx.Err() == nil {
 		job.connect.Do(func() {
 			select {
 			case <-job.tried:
@@ -126,7 +142,7 @@ func (c *copier) startRepetition(o fsm.SessionOwner) {
 // repeatCopy finishes an open copy to the place of a session. It first waits for the queued notes of the device, which
 // may say that a broker has refused its login.
 func (c *copier) repeatCopy(ctx context.Context, o fsm.SessionOwner, failures int) {
-	ctx, cancel := context.WithTimeout(ctx, switchWait)
+	ctx, cancel := context.WithTimeout(ctx, notesWait)
 	defer cancel()
 	c.writer.awaitDevice(ctx, o)
 	s := c.o.Tables.StoredSession(o.Key, o.Tenant)
@@ -188,6 +204,7 @@ func (c *copier) removeJob(job *copyJob) {
 
 func (c *copier) runJob(job *copyJob) {
 	defer c.removeJob(job)
+	began := time.Now()
 	report, proven := c.attemptCopy(job, true)
 	for range dropAttempts {
 		if !report.Dropped || !sleep.For(job.ctx, copyPause+rand.N(copyPause)) || !c.isAtTarget(job) {
@@ -195,7 +212,11 @@ func (c *copier) runJob(job *copyJob) {
 		}
 		report, proven = c.attemptCopy(job, false)
 	}
-	// An unproven hold may have let a value slip to the old place. One more attempt fetches it.
+	// An unproven hold may have let a value slip to the old place: because the switch was late, or through a gateway that
+	// did not answer. One more attempt fetches it.
+	if report.Err == nil && !proven && time.Since(began) >= holdLease && c.isAtTarget(job) {
+		_, proven = c.attemptCopy(job, false)
+	}
 	if report.Err == nil && !proven && c.isAtTarget(job) {
 		c.awaitGateways(job, confirmWait)
 		if c.isAtTarget(job) {
@@ -249,14 +270,14 @@ func (c *copier) attemptCopy(job *copyJob, first bool) (report retained.Report, 
 	if first {
 		close(job.tried)
 	}
-	ctx, cancel := context.WithTimeout(job.ctx, switchWait)
-	defer cancel()
-	if !awaitClosed(ctx, job.connected) || job.ctx.Err() != nil || report.Err != nil && job.finished.Load() {
+	if !awaitClosed(job.ctx, job.connected) || job.ctx.Err() != nil || report.Err != nil && job.finished.Load() {
 		return report, false
 	}
-	proven = awaitResult(ctx, c.writeOutcomes(job, report)) == nil && proven && time.Since(began) < holdLease
+	proven = awaitResult(job.ctx, c.writeOutcomes(job, report)) == nil && proven && time.Since(began) < holdLease
 	if report.Err == nil && job.HasChannels() && job.OwesValues() {
 		c.awaitGateways(job, holdWait)
+		ctx, cancel := context.WithTimeout(job.ctx, holdLease)
+		defer cancel()
 		if err := job.SendOwedValues(ctx, c.o.Retained); err != nil {
 			proven = false
 		}

@@ -176,3 +176,14 @@ func TestRefusedLoginGetsNoValues(t *testing.T) {
 		w.wantRetained(fsm.RetainedCopied, values{"secret": "1"})
 	})
 }
+
+func TestValuePublishedBeforeALateSwitchFollows(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.publish(values{"config": "1"})
+		w.Prepare(w.t.Context(), pump, east)
+		w.publish(values{"config": "2"}) // when the hold has run out
+		w.settle()
+		w.Note(connectAt(east), nil)
+		w.wantRetained(fsm.RetainedCopied, values{"config": "2"})
+	})
+}

@@ -84,7 +84,7 @@ func (l *Ledger) Prepare(ctx context.Context, o fsm.SessionOwner, to fsm.Place) 
 	defer cancel()
 	l.writer.awaitDevice(bounded, o)
 	list, complete := l.finder.findSubscriptions(ctx, o, to)
-	l.copier.copyBeforeSwitch(bounded, o, to, list)
+	l.copier.copyBeforeSwitch(ctx, bounded, o, to, list)
 	return list, complete
 }
 
