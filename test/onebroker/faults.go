@@ -13,7 +13,7 @@ import (
 // faultTimes say how long each fault lasts.
 var faultTimes = map[Action]time.Duration{
 	FreezeGateway: 4 * time.Second,
-	StallGateway:  15 * time.Second,
+	StallGateway:  22 * time.Second,
 	CutGateway:    8 * time.Second,
 	FreezeBroker:  2 * time.Second,
 	RestartBroker: 2 * time.Second,

@@ -102,6 +102,9 @@ func (g *generator) chooseFeatures() {
 	g.faults = slices.DeleteFunc(g.faults, func(do Action) bool {
 		return do == EmptyBroker && g.Heeds || g.profile.EMQX && (do == RestartBroker || do == StopBroker)
 	})
+	if slices.Contains(g.faults, StopBroker) && !g.wants(SharedTopics) { // a message to all brokers skips one that is marked down
+		g.Broadcast, g.hasGroup = false, false
+	}
 	// Mosquitto 2.0.11 saves neither the end of a session nor shared subscriptions. A frozen gateway delays that end.
 	g.mayShare = !slices.ContainsFunc(g.faults, func(do Action) bool { return do != FreezeBroker && slices.Contains(brokerFaults, do) })
 	g.mayExpire = !g.Heeds && !slices.ContainsFunc(g.faults, func(do Action) bool { return do != KillGateway })
@@ -163,7 +166,11 @@ func (g *generator) planRound() []Step {
 	for _, c := range g.Clients[1:] {
 		steps = append(steps, g.planConnection(c, len(steps) > 0 && !slices.Contains(connectionSteps, steps[0].Do))...)
 	}
-	steps = append(steps, g.planChange(wasAway || g.isAnApplicationAway()))
+	if len(steps) > 0 && steps[0].Do == StopBroker && steps[0].Who[0] == clusters[g.home][0] && g.revertible {
+		steps = append(steps, g.planChange(Revert, false)) // what operators do when the new broker fails
+	} else {
+		steps = append(steps, g.planChange(pick(g.Rand, g.changes...), wasAway || g.isAnApplicationAway()))
+	}
 	for i := range steps {
 		if steps[i].Do != Die && g.chance(2) {
 			steps[i].After = 100 * g.IntN(8)
@@ -203,8 +210,8 @@ func listNodes(emqx bool) []string {
 	return []string{"w1", "w2", "e1"}
 }
 
-func (g *generator) planChange(applicationAway bool) Step {
-	step, risky := Step{Do: pick(g.Rand, g.changes...)}, g.wants(RiskyChanges)
+func (g *generator) planChange(do Action, applicationAway bool) Step {
+	step, risky := Step{Do: do}, g.wants(RiskyChanges)
 	switch {
 	case step.Do == AddNode && g.added:
 		step.Do = Rebalance

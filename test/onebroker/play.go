@@ -27,7 +27,8 @@ type Options struct {
 	Ports      []int  // PortCount free ports, which are free again when Play returns
 	// Grace is how long Turnout may take to catch up with the plain broker. Only a failing play waits that long.
 	Grace   time.Duration
-	Verbose bool // brokers log every packet, and gateways every event
+	Ignore  []Kind // differences that do not count
+	Verbose bool   // brokers log every packet, and gateways every event
 	Logf    func(format string, args ...any)
 }
 
@@ -35,6 +36,7 @@ type Options struct {
 type game struct {
 	*History
 	grace          time.Duration
+	ignore         []Kind
 	plain, turnout *side
 	operator       *operator
 	differences    []Difference // of the latest comparison
@@ -50,7 +52,7 @@ func Play(ctx context.Context, h History, o Options) ([]Difference, error) {
 	if err := f.start(ctx); err != nil {
 		return nil, err
 	}
-	g := &game{History: &h, grace: o.Grace, turnout: newSide(&h, f.findDoor)}
+	g := &game{History: &h, grace: o.Grace, ignore: o.Ignore, turnout: newSide(&h, f.findDoor)}
 	g.plain = newSide(&h, func(bool) (string, string) { return f.judge.address(), "" })
 	g.operator = &operator{fleet: f, side: g.turnout}
 	var watcher sync.WaitGroup
@@ -308,6 +310,7 @@ func (g *game) compare(scope Scope) {
 			g.differences = Compare(g.History, plain, turnout, scope)
 		})
 	})
+	g.differences = slices.DeleteFunc(g.differences, func(d Difference) bool { return slices.Contains(g.ignore, d.Kind) })
 }
 
 func runTogether(tasks []func() error) error {

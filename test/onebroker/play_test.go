@@ -33,6 +33,7 @@ var (
 	rounds     = flag.Int("rounds", 6, "rounds of a history")
 	groups     = flag.String("groups", "", "further groups of steps, separated by commas")
 	grace      = flag.Duration("grace", 40*time.Second, "how long Turnout may take to catch up with the plain broker")
+	ignore     = flag.String("ignore", "", "kinds of differences that do not count, separated by commas")
 	shrink     = flag.Int("shrink", 0, "plays to spend on shortening a failing history")
 	replay     = flag.String("replay", "", "files with the JSON of a history, separated by commas, to play instead of seeds")
 	keep       = flag.String("keep", "", "a directory that keeps the histories, records and logs of failing plays")
@@ -173,6 +174,9 @@ func (c *court) play(t *testing.T, name string, h History, logf func(string, ...
 	ports := <-c.ports
 	defer func() { c.ports <- ports }()
 	o := Options{Launcher: *launcher, Mountpoint: *mountpoint, Ports: ports, Grace: *grace, Verbose: *keep != "" && name != "", Logf: logf}
+	for _, kind := range splitList(*ignore) {
+		o.Ignore = append(o.Ignore, Kind(kind))
+	}
 	if o.Program, err = filepath.Abs(*program); err != nil {
 		return nil, err
 	}
