@@ -112,6 +112,10 @@ func (o *operator) runLogged(ctx context.Context, line string) (ok bool) {
 // runUnlessWarned makes a dry run first.
 func (o *operator) runUnlessWarned(ctx context.Context, line string) {
 	_, stderr, err := o.run(ctx, o.through, line+" --dry-run")
+	for tries := 0; strings.Contains(stderr, "in_use") && tries < 5; tries++ { // the previous move is about to end
+		pause(ctx, time.Second)
+		_, stderr, err = o.run(ctx, o.through, line+" --dry-run")
+	}
 	if err != nil {
 		o.Logf("refused: %v", err)
 		return
