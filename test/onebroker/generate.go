@@ -152,7 +152,7 @@ func (g *generator) addDevices() {
 		if !g.Stated && g.chance(5) && (c.Version == 5 || !g.profile.EMQX) { // EMQX sends a copy per filter in any version
 			c.Filters = append(c.Filters, deviceTopic(c.ID, "commands/#"))
 		}
-		if !g.Stated && g.uses[Retain] && g.chance(4) {
+		if !g.Stated && g.uses[Retain] && g.chance(4) && (c.Session == Lasting || g.wants(SharedTopics)) {
 			c.Filters = append(c.Filters, serialTopic(c.ID))
 		}
 		g.devices = append(g.devices, c)
@@ -284,8 +284,9 @@ func (g *generator) planMessages(c Client) (steps []Step) {
 	if !awake {
 		add(8, PublishExpiring, sender, commands)
 	}
-	if slices.Contains(c.Filters, serialTopic(c.ID)) {
-		add(2, Retain, c.ID, serialTopic(c.ID))
+	// Gateways copy the value of a topic without a device key, but never replace one.
+	if slices.Contains(c.Filters, serialTopic(c.ID)) && (len(g.Rounds) == 0 || g.wants(SharedTopics)) {
+		add(1, Retain, c.ID, serialTopic(c.ID))
 	}
 	if g.wants(SharedTopics) {
 		add(3, Publish, c.ID, deviceTopic(pick(g.Rand, g.devices...).ID, "inbox"))

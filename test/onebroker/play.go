@@ -32,6 +32,9 @@ type Options struct {
 	Logf    func(format string, args ...any)
 }
 
+// ErrOverloaded says that a play has failed on a machine that froze programs for a moment, which may be the cause.
+var ErrOverloaded = errors.New("the machine was overloaded")
+
 // game is one play of a history on both sides.
 type game struct {
 	*History
@@ -49,15 +52,15 @@ func Play(ctx context.Context, h History, o Options) ([]Difference, error) {
 	defer cancel()
 	f := &fleet{Options: o, history: &h}
 	defer f.close()
-	if err := f.start(ctx); err != nil {
-		return nil, err
-	}
 	g := &game{History: &h, grace: o.Grace, ignore: o.Ignore, turnout: newSide(&h, f.findDoor)}
 	g.plain = newSide(&h, func(bool) (string, string) { return f.judge.address(), "" })
 	g.operator = &operator{fleet: f, side: g.turnout}
 	var watcher sync.WaitGroup
 	watcher.Go(func() { g.turnout.watchMachine(ctx) })
-	err := g.playRounds(ctx)
+	err := f.start(ctx)
+	if err == nil {
+		err = g.playRounds(ctx)
+	}
 	cancel()
 	watcher.Wait()
 	for name, s := range map[string]*side{"plain": g.plain, "turnout": g.turnout} {
@@ -70,6 +73,9 @@ func Play(ctx context.Context, h History, o Options) ([]Difference, error) {
 		if text, _ := json.MarshalIndent(s.record, "", " "); o.Verbose {
 			err = errors.Join(err, os.WriteFile(filepath.Join(o.Dir, name+".json"), text, 0o600))
 		}
+	}
+	if (err != nil || g.hasFailed()) && slices.ContainsFunc(g.turnout.record.Outages, func(o *Outage) bool { return o.Do == overload }) {
+		err = errors.Join(err, ErrOverloaded)
 	}
 	return g.differences, err
 }

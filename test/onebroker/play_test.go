@@ -5,6 +5,7 @@ package onebroker
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"maps"
@@ -123,6 +124,10 @@ func listHistories(t *testing.T, yield func(name string, h History) bool) {
 
 func (c *court) judge(t *testing.T, name string, h History) {
 	all, err := c.play(t, name, h, t.Logf)
+	for tries := 0; errors.Is(err, ErrOverloaded) && tries < 2 && c.ctx.Err() == nil; tries++ {
+		t.Logf("playing again after %d differences without an excuse: %v", len(ListUnexcused(all)), err)
+		all, err = c.play(t, name, h, t.Logf)
+	}
 	if err != nil {
 		t.Error(err)
 	}
@@ -156,8 +161,8 @@ func (c *court) judge(t *testing.T, name string, h History) {
 func (c *court) shorten(t *testing.T, h History, faults []Difference) History {
 	first := faults[0]
 	fails := func(shorter History) bool {
-		all, _ := c.play(t, "", shorter, func(string, ...any) {})
-		return slices.ContainsFunc(ListUnexcused(all), func(d Difference) bool {
+		all, err := c.play(t, "", shorter, func(string, ...any) {})
+		return err == nil && slices.ContainsFunc(ListUnexcused(all), func(d Difference) bool {
 			return d.Kind == first.Kind && h.findClient(d.Client).Application == h.findClient(first.Client).Application
 		})
 	}
