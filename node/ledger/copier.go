@@ -128,7 +128,8 @@ func (c *copier) noteConnect(o fsm.SessionOwner, at fsm.Place) {
 // findOpenSource returns the newest former place of a session whose copy has failed, or has never begun.
 func (c *copier) findOpenSource(s *fsm.StoredSession) (fsm.Place, bool) {
 	for _, left := range slices.Backward(s.Left) {
-		if (left.Retained == 0 || left.Retained == fsm.RetainedFailed) && c.o.Tables.Topology().CanCopyRetained(left, s.At) {
+		open := left.Retained == 0 || left.Retained == fsm.RetainedFailed
+		if open && c.o.Tables.Topology().CanCopyRetained(left, s.At) {
 			return left.Place, true
 		}
 	}

@@ -68,66 +68,6 @@ func (r *run) mergeSources(ctx context.Context) error {
 	return failure
 }
 
-// readTarget brings the record up to date with the target. Changes before the switch are from the previous stay.
-func (r *run) readTarget(ctx context.Context, known []string) error {
-	r.asked = r.To
-	h, err := r.readHolding(ctx, r.brokers, r.To, known)
-	if err != nil {
-		return err
-	}
-	before, first, base := !r.switched.Load(), r.record.Stay == 0, r.record
-	if first {
-		if base, r.earlier = h.record, h.record.Stay; r.returning || r.suspects != "" {
-			r.earlier = max(r.earlier, firstStay)
-		}
-		r.record.Stay = max(stay(time.Now().UnixMicro()), h.record.findLatest()+2)
-		if !r.arriving && h.record.Stay != 0 && r.suspects != fsm.AllOutdated {
-			r.record.Stay, r.earlier = h.record.Stay, firstStay // an earlier copy has recorded this stay
-		}
-	}
-	// Values that vanish prove nothing if the broker has restarted, or if somebody cleaned up after the device had left.
-	keptState := first || h.record.Stay == r.record.Stay || !h.connected.After(r.targetRead)
-	trustsGaps := keptState && (before && r.unmerged || !before && r.suspects != fsm.AllOutdated)
-	if trustsGaps && h.lacksAny(base) {
-		if err := r.checkReading(ctx, h, true); err != nil {
-			return err
-		}
-	}
-	marks := maps.Clone(h.marks)
-	maps.DeleteFunc(h.marks, func(topic string, m Message) bool { return r.marks[topic] == m.Payload })
-	changed := r.record.Stay
-	if before {
-		changed = r.earlier
-	}
-	r.record.Topics = h.listVersions(base, changed)
-	for topic, v := range r.record.Topics {
-		_, marked := h.marks[topic]
-		m, exists := h.Messages[topic]
-		switch {
-		case marked, v == base.Topics[topic] && (exists || v.Digest == 0):
-		case !exists && (!trustsGaps || v.Digest != 0):
-			delete(r.record.Topics, topic)
-		case exists && !before && r.suspects.Names(topic, m.Payload):
-			r.record.Topics[topic] = version{v.Digest, r.earlier, v.Count} // the target has no record of the arrival
-		}
-	}
-	for topic, m := range marks {
-		r.marks[topic] = m.Payload
-	}
-	if r.suspects == fsm.AllOutdated {
-		r.wasHidden, r.suspects, r.earlier = r.wasHidden || !before, "", max(r.earlier, firstStay)
-		before = true // all that it has may be old
-	}
-	for topic, m := range h.Messages {
-		if before && r.earlier != foreign {
-			r.suspects = r.suspects.With(topic, m.Payload)
-		}
-	}
-	r.target, r.targetRead, h.marks = h, time.Now(), marks
-	r.hideSuspects()
-	return nil
-}
-
 // readSources stops at the first broker that fails, because its changes may outdate the values of the earlier ones.
 func (r *run) readSources(ctx context.Context) (sources []*holding, err error) {
 	done, known := make(chan struct{}), r.target.listTopics()

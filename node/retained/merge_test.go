@@ -154,7 +154,8 @@ func TestSharedTopicsAreNotReplacedWithoutProof(t *testing.T) {
 	simulate(t, quirks{}, func(w *world) {
 		w.Bind("other", "west", "n")
 		w.brokers[west].values = values{
-			"garden/config": "1", "garden/limit": "1", "devices/all/config": "1", "devices/other/config": "1", "house/a": "1",
+			"garden/config": "1", "garden/limit": "1", "house/a": "1",
+			"devices/all/config": "1", "devices/other/config": "1",
 		}
 		w.brokers[east].values["garden/limit"] = "2"
 		r := w.copySubscribed(nil, w.store, "pump", "garden/#", "devices/all/config", "devices/other/config", "#")

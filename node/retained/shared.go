@@ -31,15 +31,7 @@ func (r *run) copyShared(ctx context.Context, from fsm.Place) {
 		case r.spansDevices(filter):
 			stayed[i] = []string{filter}
 		default:
-			copying.Go(func() {
-				stayed[i], errs[i] = r.Cache.ask(ctx, question{filter, from, r.To}, func() ([]string, time.Duration, error) {
-					topics, err := r.copyFilter(ctx, from, filter)
-					if hasWildcard(filter) && isOverflow(err) {
-						return []string{filter}, overflowTime, nil
-					}
-					return topics, sharedTime, err
-				})
-			})
+			copying.Go(func() { stayed[i], errs[i] = r.copyFilterOnce(ctx, from, filter) })
 		}
 	}
 	copying.Wait()
@@ -52,6 +44,17 @@ func (r *run) copyShared(ctx context.Context, from fsm.Place) {
 		}
 		r.stayed = append(r.stayed, stayed[i]...)
 	}
+}
+
+// copyFilterOnce is copyFilter, unless the copy of another device has just done that.
+func (r *run) copyFilterOnce(ctx context.Context, from fsm.Place, filter string) (stayed []string, _ error) {
+	return r.Cache.ask(ctx, question{filter, from, r.To}, func() ([]string, time.Duration, error) {
+		stayed, err := r.copyFilter(ctx, from, filter)
+		if hasWildcard(filter) && isOverflow(err) {
+			return []string{filter}, overflowTime, nil
+		}
+		return stayed, sharedTime, err
+	})
 }
 
 // isOverflow reports whether a listing may have matched too much. A full queue drops the end marker too.
