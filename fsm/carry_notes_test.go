@@ -88,3 +88,36 @@ func TestUpgradeForgetsOutdatedNotes(t *testing.T) {
 	w.wantSubscriptions("d0", "?")
 	w.wantSubscriptions("b", "a:1")
 }
+
+func TestRestoreKeepsTheRunningNotes(t *testing.T) {
+	w := learning(t, 1)
+	w.must(w.connect("d0", "w1", "old"))
+	backup := snapshot(t, w.Tables)
+	w.must(w.connect("d0", "w1", "new/SN1"))
+	w.Tables = w.restoreWithSessions(t, backup)
+	w.index = w.Index()
+	w.separateBrokers("west")
+	w.wantSubscriptions("d0", "new/SN1:1")
+}
+
+func TestRestoreForgetsOutdatedNotes(t *testing.T) {
+	w := carrying(t, 1, "west")
+	w.must(w.connect("d0", "w1", "old"))
+	w.separateBrokers()
+	backup := snapshot(t, w.Tables)
+	w.must(&RaiseFeatures{Level: Level7})
+	got := rebased(t, backup, Rebase{Onto: w.Topology(), Index: w.Index() + 1})
+	if list, complete := got.Subscriptions(SessionOwner{Key: "d0"}); complete || len(list) > 0 {
+		t.Errorf("the backup brought back %v, complete %v", list, complete)
+	}
+}
+
+func TestGoldenNotes(t *testing.T) {
+	w := learning(t, 1)
+	w.must(w.connect("d0", "w1"), w.subscribe("d0", "w1", "a/SN1", "b/SN1"), w.unsubscribe("d0", "w1", "c"))
+	w.must(note(SessionChange{Owner: SessionOwner{Key: "d0"}, At: w.place("w1"), Incomplete: true}))
+	w.Tables = goldenSnapshot(t, "snapshot-v3-notes", w)
+	w.separateBrokers("west")
+	w.declare("c", "d")
+	w.wantSubscriptions("d0", "a/SN1:1 b/SN1:1 d:1 ?")
+}
