@@ -57,13 +57,17 @@ func (c *copier) copyBeforeSwitch(carry, ctx context.Context, o fsm.SessionOwner
 		return
 	}
 	if job := c.addJob(o, retained.NewCopy(c.o.Tables, o, s.At, to, subs), true); job != nil {
-		targetRead := make(chan struct{})
-		job.TargetRead = sync.OnceFunc(func() { close(targetRead) })
+		read := make(chan struct{})
+		job.TargetRead = sync.OnceFunc(func() { close(read) })
 		c.tasks.start(func(context.Context) { c.runJob(job) })
 		c.tasks.start(func(context.Context) { job.endWithoutSwitch(carry) })
 		awaitClosed(ctx, job.tried)
-		select { // without this reading, values from before and after the switch look alike
-		case <-targetRead:
+		awaited := read // without this reading, values from before and after the switch look alike
+		if job.IsWriting() {
+			awaited = job.tried // many devices publish their state right after the CONNACK
+		}
+		select {
+		case <-awaited:
 		case <-job.tried:
 		case <-time.After(targetWait):
 		}

@@ -187,3 +187,14 @@ func TestValuePublishedBeforeALateSwitchFollows(t *testing.T) {
 		w.wantRetained(fsm.RetainedCopied, values{"config": "2"})
 	})
 }
+
+func TestDeviceWaitsForWritesThatAreUnderWay(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.publish(values{"state": "1"})
+		w.slowDown(east, prepareWait*2/3)
+		w.Prepare(w.t.Context(), pump, east)
+		if w.copier.findJob(pump).IsWriting() {
+			w.t.Fatal("the device may publish while the copy still writes")
+		}
+	})
+}

@@ -78,6 +78,7 @@ type Copy struct {
 	exact      []string // those that it subscribes to by name; some brokers list nothing for a wildcard
 	subscribed []string // all its filters
 	switched   atomic.Bool
+	writing    atomic.Bool
 	outdated   atomic.Pointer[fsm.OutdatedValues] // nil once a run has dealt with all sources
 
 	// What the tables said at the start.
@@ -144,6 +145,10 @@ func listFilters(topo *fsm.Topology, key fsm.DeviceKey) (filters []string) {
 
 // NoteSwitch says that new values may appear at the target from now on. Any goroutine may call it.
 func (c *Copy) NoteSwitch() { c.switched.Store(true) }
+
+// IsWriting reports whether a run has read its sources and has yet to end. A value that the device published now could
+// be overwritten. Any goroutine may call it.
+func (c *Copy) IsWriting() bool { return c.writing.Load() }
 
 // Outdated returns the values at the target that subscribers must not get, and whether the copy is unfinished. Any
 // goroutine may call it.

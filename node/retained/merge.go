@@ -51,6 +51,8 @@ func (r *run) mergeSources(ctx context.Context) error {
 	}
 	sources, failure := r.readSources(ctx)
 	if len(sources) > 0 {
+		r.writing.Store(true)
+		defer r.writing.Store(false)
 		if err := r.applyLatest(ctx, sources); err != nil {
 			r.sources = nil
 			return err
