@@ -150,11 +150,11 @@ func (c *Carrier) Attach(a Arrival, pair *relay.Pair, answer []byte) []byte {
 		t.start(pair.Upstream, answer[:length], answer[length:], from, stored)
 		return nil
 	}
-	switch {
+	switch believed := c.places.believeConnack(a.At, &connack); {
 	case connect.CleanStart:
 		arrived.Reset = true
 	case connack.SessionPresent, connect.Version == mqtt.V31: // 3.1 has no such flag
-	case complete && topo.SharesSessions(notedAt, a.At):
+	case !believed && complete && topo.SharesSessions(notedAt, a.At):
 		n.resetDue = true
 	default:
 		arrived.Reset = true

@@ -125,3 +125,15 @@ func TestRefusedLoginThatSubscribesGetsNewMessages(t *testing.T) {
 		w.expectOutcome("west", fsm.CarryDone)
 	}
 }
+
+func TestSessionThatExpiresAtHomeLeavesNoNotes(t *testing.T) {
+	forVersions(t, 1, func(w *world) {
+		if w.connect.Version == mqtt.V311 {
+			w.arrive("west", true) // so it is not ActiveMQ
+		}
+		w.arrive("west", false)
+		if subs, complete := w.tables.Subscriptions(pump); len(subs) > 0 || !complete {
+			w.Errorf("still noted: %v, %v", subs, complete)
+		}
+	})
+}

@@ -6,17 +6,19 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
 // dialectKept is how long an answer counts, because an operator can replace the broker at an address.
 const dialectKept = 10 * time.Minute
 
-// places holds what the transfers of a gateway have learned about old brokers. Any goroutine may call the methods.
+// places holds what a gateway has learned about brokers. Any goroutine may call the methods.
 type places struct {
 	mu       sync.Mutex
 	outages  map[fsm.Place]outage
 	failing  atomic.Bool // outages is not empty
 	dialects map[fsm.Place]dialect
+	truthful sync.Map // has the fsm.Place of each broker whose Session Present can be believed
 }
 
 type outage struct{ since, tried time.Time }
@@ -79,4 +81,15 @@ func (p *places) findDialect(at fsm.Place, now time.Time) (speaksV5, known bool)
 	defer p.mu.Unlock()
 	d := p.dialects[at]
 	return d.speaksV5, now.Before(d.until)
+}
+
+// believeConnack reports whether Session Present 0 means that there is no session. It does at a broker that speaks
+// MQTT 5 or has ever reported a session. ActiveMQ does neither.
+func (p *places) believeConnack(at fsm.Place, connack *mqtt.Connack) bool {
+	_, known := p.truthful.Load(at)
+	if !known && (connack.SessionPresent || connack.Version == mqtt.V5) {
+		p.truthful.Store(at, nil)
+		return true
+	}
+	return known
 }
