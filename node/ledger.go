@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
@@ -17,6 +18,7 @@ func (n *Node) buildLedger(o Options, mux rpc.Mux) error {
 	n.retained = retained.NewStore(n.tables, n.commander.DialChannel)
 	n.ledger = ledger.New(ledger.Options{
 		Tables: n.tables, Peer: n.peer, Retained: n.retained, Lister: n.commander.SubscriptionLister,
+		Recording: func(then time.Time) bool { return n.gateway.IsRecording(then) }, // the gateway is built later
 		Connected: n.hasSessionAt, Logger: n.partLogger("carry"), Registerer: o.Registerer,
 	})
 	return nil

@@ -155,3 +155,9 @@ func (w *bindingWriter) tell(bindings []record, written bool) {
 		}
 	})
 }
+
+// IsRecording reports whether the record of a device that connected by then may still be on its way into the tables.
+func (g *Gateway) IsRecording(then time.Time) bool {
+	now := time.Now()
+	return max(g.bindings.queue.age(now), g.ruleBinds.queue.age(now)) >= now.Sub(then)
+}

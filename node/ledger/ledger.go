@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -21,7 +22,7 @@ type Peer interface {
 	AskAll(ctx context.Context, call string, request []byte) []peer.Reply
 }
 
-// Options are what a Ledger is made of. All are needed.
+// Options are what a Ledger is made of. All are needed, unless they say otherwise.
 type Options struct {
 	Tables   *fsm.Tables
 	Peer     Peer
@@ -29,7 +30,9 @@ type Options struct {
 	// Lister returns the API of a cluster if it lists subscriptions, and otherwise nil.
 	Lister func(*fsm.Cluster) driver.SubscriptionLister
 	// Connected reports whether a device is connected to a place through this gateway.
-	Connected  func(fsm.DeviceKey, fsm.Place) bool
+	Connected func(fsm.DeviceKey, fsm.Place) bool
+	// Recording reports whether the record of a device that connected by then may still be unwritten. It may be nil.
+	Recording  func(then time.Time) bool
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }

@@ -40,6 +40,7 @@ type world struct {
 	t            *testing.T
 	fence        *Fence
 	cutOff, gone atomic.Bool // the other gateway does not answer; the device has left
+	recording    atomic.Bool // bindings wait to be written
 	calls        atomic.Int32
 	listed       *driver.Subscribed
 	dropsUntil   time.Time // the brokers acknowledge the writes of a copy without storing them
@@ -71,6 +72,7 @@ func newWorld(t *testing.T) *world {
 	w.fence = NewFence(w.Tables.Tables)
 	w.Ledger = New(Options{
 		Tables: w.Tables.Tables, Peer: w, Retained: w, Lister: func(*fsm.Cluster) driver.SubscriptionLister { return w },
+		Recording: func(time.Time) bool { return w.recording.Load() },
 		Connected: func(fsm.DeviceKey, fsm.Place) bool { return !w.gone.Load() },
 		Logger:    slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
 	})

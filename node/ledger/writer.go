@@ -187,7 +187,7 @@ func (w *writer) writeQueue(ctx context.Context) {
 func (w *writer) selectBatch(ctx context.Context, notes []*note) (batch, rest []*note) {
 	batched, parked, size := map[fsm.DeviceKey]bool{}, map[fsm.DeviceKey]bool{}, 0
 	for i, n := range notes {
-		key, age := n.Owner.Key, time.Since(n.queued)
+		key := n.Owner.Key
 		if len(batch) == fsm.MaxBatch || size+n.size > fsm.MaxCommandBytes/2 {
 			return batch, append(rest, notes[i:]...)
 		}
@@ -196,7 +196,7 @@ func (w *writer) selectBatch(ctx context.Context, notes []*note) (batch, rest []
 		switch {
 		case ctx.Err() != nil:
 			w.finish(n, noteDropped, errStopped)
-		case parked[key], !recorded && (age < recordWait || w.awaitsBindings()) && w.expectsRecord(n.At):
+		case parked[key], !recorded && w.expectsRecord(n):
 			parked[key], rest = true, append(rest, n)
 		case !recorded:
 			w.finish(n, noteUnrecorded, errUnrecorded)
@@ -214,8 +214,12 @@ func (w *writer) dropLateSwitch(n *note) {
 	n.Connect = n.Connect && (time.Since(n.queued) < recordWait || w.o.Connected(n.Owner.Key, n.At))
 }
 
-func (w *writer) expectsRecord(at fsm.Place) bool {
-	c := w.o.Tables.Topology().ClusterByID(at.Cluster)
+// expectsRecord reports whether the device of a note is about to get a record, which takes long without a leader.
+func (w *writer) expectsRecord(n *note) bool {
+	if time.Since(n.queued) >= recordWait && !w.awaitsBindings() && (w.o.Recording == nil || !w.o.Recording(n.queued)) {
+		return false
+	}
+	c := w.o.Tables.Topology().ClusterByID(n.At.Cluster)
 	return c != nil && !c.Spec.NotSticky &&
 		(c.Spec.MaxDevices == 0 || w.o.Tables.DevicesIn(c.ID) < int(c.Spec.MaxDevices))
 }

@@ -51,3 +51,18 @@ func TestSubscribeOfAnOldConnectionDoesNotCount(t *testing.T) {
 		}
 	})
 }
+
+func TestNotesOutlastALateBinding(t *testing.T) {
+	simulate(t, func(w *world) {
+		newcomer := fsm.SessionOwner{Key: "new"}
+		w.recording.Store(true)
+		w.beginSession(newcomer, fsm.Subscription{Filter: "a"})
+		w.settle()
+		w.Bind(newcomer.Key, "west", "n")
+		w.recording.Store(false)
+		w.settle()
+		if list, complete := w.Subscriptions(newcomer); len(list) != 1 || !complete {
+			w.t.Errorf("%v, complete %v", list, complete)
+		}
+	})
+}
