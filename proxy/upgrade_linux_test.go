@@ -317,7 +317,10 @@ func TestCarriedSessionIsHandedOver(t *testing.T) {
 	x.Assign("a", "east")
 	east := fsm.Place{Cluster: x.Topology().Cluster("east").ID, Node: x.FindNode("east", "e1").ID}
 	ledger.Note(fsm.SessionChange{Owner: owner, At: east, Connect: true, Reset: true}, nil)
-	x.east.setScript(func(v *brokerConn) { v.answer([]byte{0x20, 2, 0, 5}) }) // which ends the transfer
+	x.east.setScript(func(v *brokerConn) {
+		<-ledger.gate
+		v.answer([]byte{0x20, 2, 0, 5}) // which ends the transfer
+	})
 	x.Assign("a", "west")
 	d := x.start().dialTo("tcp")
 	_, _ = d.Write(connectPacket("MQTT", 4, 0, nil, field("a")))

@@ -49,6 +49,9 @@ func (c *Carrier) RestoreTap(st *TapState, owner fsm.SessionOwner, at fsm.Place,
 		return nil
 	}
 	n := &notes{ledger: c.ledger, owner: owner, at: at, version: version, resetDue: st.ResetDue}
+	if s := c.tables.StoredSession(owner.Key, owner.Tenant); s.IsWithheld() && !c.tables.Topology().SharesSessions(s.At, at) {
+		n.withholdArrival(s.At, false)
+	}
 	if len(st.Waiting)+len(st.Partial[0])+len(st.Partial[1]) == 0 {
 		return n
 	}

@@ -54,7 +54,6 @@ func (t *transfer) announce() {
 // device's client identifier. The connection becomes the device's session only if it subscribes, and so shows that it
 // waits for messages. The old queue stays even then.
 func (t *transfer) withholdSession() {
-	owner, at, ledger := t.arrival.Owner, t.arrival.At, t.carrier.ledger
 	t.refused = true
 	t.endBacklog()
 	for _, s := range t.sources {
@@ -62,17 +61,9 @@ func (t *transfer) withholdSession() {
 			s.leave(fsm.CarryInterrupted)
 		}
 	}
-	refusal := fsm.SessionChange{Owner: owner, At: at, From: t.holder.place, Left: t.holder.place, Outcome: fsm.CarryRefused}
-	ledger.Note(refusal, nil)
-	refusal.Connect, refusal.Clean, refusal.Reset = true, t.arrived.Clean, t.connect.Version != mqtt.V31
-	n := t.notes
-	n.admit = func(c *fsm.SessionChange) bool {
-		if len(c.Subscribe) > 0 {
-			n.admit = nil
-			ledger.Note(refusal, nil)
-		}
-		return n.admit == nil
-	}
+	t.notes.admit = nil
+	t.notes.record(fsm.SessionChange{From: t.holder.place, Left: t.holder.place, Outcome: fsm.CarryRefused})
+	t.notes.withholdArrival(t.holder.place, t.arrived.Clean)
 }
 
 // isSwitchDue allows a retry only for the confirmation. A connection that the device has silently left must not take

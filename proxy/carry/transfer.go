@@ -171,9 +171,7 @@ func (t *transfer) blameLastStep() {
 
 // finish forgets the credentials. The layer leaves the connection as soon as it holds nothing.
 func (t *transfer) finish() {
-	if t.finished = true; !t.refused {
-		t.notes.admit = nil
-	}
+	t.finished, t.notes.admit = true, nil
 	t.arrival.Connect, t.connect = nil, mqtt.Connect{Version: t.connect.Version}
 	t.loop.Disarm(&t.timer)
 	t.cancel()
