@@ -1,8 +1,6 @@
 package carry
 
 import (
-	"cmp"
-
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
@@ -41,24 +39,17 @@ func (s *source) releaseMessage(id uint16) {
 // isWorthWaitingFor reports whether older messages may come from here soon.
 func (s *source) isWorthWaitingFor() bool {
 	t, waits := s.t, &s.t.carrier.timing
-	slow := waits.slow
-	if t.restore.inPlace { // or a device whose connections are short would never get newer messages
-		slow = waits.greeting
-	}
 	switch {
 	case t.subscribed.IsZero() && !t.greeted.IsZero():
 		return false // the target's SUBACK is behind its messages
-	case !s.retryAt.IsZero(), s.state == resuming && s.retried:
+	case !s.retryAt.IsZero(), s.state == resuming:
 		return !t.hasPassed(waits.outage, s.outage)
-	case s.state == resuming:
-		return !t.hasPassed(slow, s.since)
 	case s.state != draining || s.proof.drained:
 		return false
-	case s != t.holder && !t.isSwitched() && s.proof.looksEmpty():
-		return false // only a gateway that missed an earlier switch can add to this queue
+	case !t.isSwitched() && s.proof.caughtUp && (s != t.holder || t.hasPassed(waits.slow, t.announced)):
+		return len(s.feed.queue) > 0 // only a gateway that has missed the switch can add to this queue
 	}
-	stalled := s.proof.isSilentFor(slow) || !t.isSwitched() && t.hasPassed(slow, t.announced)
-	return !s.feed.isIdle() || !stalled || !t.hasPassed(slow, cmp.Or(s.feed.progress, s.since))
+	return !s.proof.isSilentFor(waits.slow)
 }
 
 func (s *source) advanceDrain() {

@@ -33,7 +33,9 @@ func TestOldBrokerIsSlow(t *testing.T) {
 		w.resume("west")
 		device.expect(w.connack(true, 0))
 		east.send(w.message(1, 1, "new"))
-		w.shorten(&w.carrier.timing.slow)
+		w.shorten(&w.carrier.timing.greeting)
+		device.expectNothing()
+		w.shorten(&w.carrier.timing.outage)
 		device.expect(w.message(1, 1, "new"))
 		w.shorten(&w.carrier.timing.giveUp)
 		w.shorten(&w.carrier.timing.lifetime)
@@ -41,9 +43,10 @@ func TestOldBrokerIsSlow(t *testing.T) {
 	})
 }
 
-func TestRetryHoldsMessagesOnlyBriefly(t *testing.T) {
+func TestBrokerThatHasBeenSilentHoldsNothingBack(t *testing.T) {
 	w := newWorld(t, mqtt.V311, 1)
 	w.Note(fsm.SessionChange{Owner: pump, At: w.place("east"), Connect: true}, nil)
+	w.carrier.places.noteFailure(w.place("west"), time.Now().Add(-never))
 	w.shorten(&w.carrier.timing.greeting)
 	device, east := w.arrive("east", true)
 	east.send(w.message(1, 1, "new"))

@@ -2,6 +2,7 @@ package carry
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
 	"fmt"
@@ -49,11 +50,12 @@ const (
 // A group topic can keep a session busy for ever. Its messages reach the target too, so the source is ignored once the
 // proof is sealed.
 type proof struct {
-	source  *source
-	stage   proofStage
-	since   time.Time // of the stage
-	drained bool      // newer messages need not wait any longer
-	sealed  bool      // further messages are not delivered
+	source   *source
+	stage    proofStage
+	since    time.Time // of the stage
+	caughtUp bool      // a round was quiet, be it before the switch
+	drained  bool      // newer messages need not wait any longer
+	sealed   bool      // further messages are not delivered
 
 	pingPause   time.Duration // keeps the connection alive
 	pinged      time.Time     // when the last round began
@@ -68,6 +70,7 @@ type proof struct {
 	needsMarker  bool
 	resendsLate  bool // the broker may be NATS
 	refused      bool // it has refused the marker's filter
+	stall        stall
 }
 
 func (p *proof) begin(keepAlive uint16) {
@@ -100,11 +103,14 @@ func (p *proof) takePacket(in piece) bool {
 	case in.more:
 		return false
 	case in.kind == mqtt.PINGRESP:
-		p.awaited = false
+		p.awaited, p.caughtUp = false, p.caughtUp || p.quiet
+		p.stall.endRound(p.quiet)
 	case in.kind == mqtt.SUBACK:
 		p.takeSuback(in.data)
 	case in.kind == mqtt.PUBLISH:
-		return p.takeMarker(in)
+		isMarker := p.takeMarker(in)
+		p.stall.lastID = cmp.Or(in.id, p.stall.lastID)
+		return isMarker
 	default:
 		return false
 	}
@@ -126,6 +132,7 @@ func (p *proof) takeMarker(in piece) bool {
 			p.enter(echoing)
 			return true
 		}
+		p.stall.noteMarker(in.id)
 		p.enter(marked)
 	}
 	p.source.passAck(mqtt.AppendAck(nil, mqtt.PUBACK, in.id))
@@ -145,6 +152,7 @@ func (p *proof) takeSuback(packet []byte) {
 		p.enter(marking)
 	default:
 		p.needsMarker, p.nonce = codes[0] < 2 || p.resendsLate, []byte(rand.Text())
+		p.stall.possible = !p.needsMarker
 		marker := mqtt.Publish{Topic: p.topic, Payload: p.nonce, QoS: 1, ID: idMarker}
 		s.link.send(mqtt.AppendPublish(nil, s.t.connect.Version, marker))
 		p.quiet = false
@@ -166,8 +174,11 @@ func (p *proof) advance() {
 	switch {
 	case ready && p.needsRound(), t.hasPassed(p.pingPause, p.pinged):
 		p.awaited, p.quiet, p.counts, p.pinged = true, ready, t.isSwitched(), t.loop.Now()
+		if ready && p.stall.possible {
+			p.nudgeBroker()
+		}
 		s.link.send(mqtt.AppendPing(nil))
-	case !ready || !p.isQuiet():
+	case !ready || !p.isQuiet() || p.stall.possible:
 	case p.stage == pinging && s.link.cluster.Spec.Driver == fsm.DriverEMQX:
 		// EMQX needs no marker, and can be set to disconnect a client that tries a forbidden topic.
 		p.enter(marking)
@@ -176,7 +187,7 @@ func (p *proof) advance() {
 	case p.stage == marking && !p.needsMarker:
 		p.drained = true
 	}
-	p.drained = p.drained || p.stage >= echoing && len(s.feed.queue) == 0
+	p.drained = p.drained || p.stage >= echoing && len(s.feed.queue) == 0 && !p.stall.possible
 	p.sealed = p.sealed || p.isConclusive()
 }
 
@@ -187,7 +198,7 @@ func (p *proof) isBrokerFree() bool {
 	if len(s.feed.queue) > 0 || !s.link.in.atBoundary() {
 		return false
 	}
-	return s.feed.open == 0 || p.freed && t.hasPassed(t.carrier.timing.slow, t.switched)
+	return s.feed.open == 0 || p.freed && t.hasPassed(t.carrier.timing.slow, cmp.Or(t.switched, s.since))
 }
 
 func (p *proof) isQuiet() bool { return p.quiet && p.counts && !p.awaited }
@@ -199,14 +210,12 @@ func (p *proof) needsRound() bool {
 	case p.sealed, s.feed.open > 0 && !t.hasPassed(waits.tick, p.pinged):
 		return false
 	case !t.isSwitched():
-		return s != t.holder && !p.quiet && t.hasPassed(waits.tick, s.since)
+		return !p.caughtUp && t.hasPassed(waits.tick, s.since) && (s != t.holder || t.hasPassed(waits.slow, t.announced))
 	}
 	// Without a marker, the last round must follow the silence. A frozen broker is silent too.
-	return !p.isQuiet() || p.stage == marking && t.hasPassed(waits.settle, p.lastMessage) && !p.followsSilence()
+	return !p.isQuiet() || p.stall.possible ||
+		p.stage == marking && t.hasPassed(waits.settle, p.lastMessage) && !p.followsSilence()
 }
-
-// looksEmpty reports whether the last round was quiet, be it before the switch.
-func (p *proof) looksEmpty() bool { return p.quiet && !p.awaited }
 
 func (p *proof) subscribeToMarker() {
 	s, v := p.source, p.source.t.connect.Version

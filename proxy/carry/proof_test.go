@@ -31,9 +31,17 @@ func TestForbiddenMarker(t *testing.T) {
 		_, _, west := w.beginMove()
 		if west.grant(code); code == 2 {
 			west.next()
+			west.takeNudges()
 		}
 		w.expectDeletion(west)
 		w.expectOutcome("west", fsm.CarryDone)
+	}
+}
+
+func (p *peer) takeNudges() {
+	p.w.Helper()
+	for range mosquittoQueue / mosquittoWindow {
+		p.grant(2)
 	}
 }
 
@@ -136,4 +144,16 @@ func TestEarlierQueueOfTheTargetComesFirst(t *testing.T) {
 		w.awaitPlainRelay()
 		device.expectNothing()
 	})
+}
+
+func TestBroadcastsHoldNothingBackWithoutASwitch(t *testing.T) {
+	w := newWorld(t, mqtt.V5, 1)
+	w.unconfirmed.Store(true)
+	device, east, west := w.beginMove()
+	east.send(w.message(0, 0, "new"))
+	west.send(w.message(1, 1, "tick"), w.message(1, 2, "tick"))
+	device.expect(w.message(1, 1, "tick"), w.message(1, 2, "tick"))
+	device.send(acked(mqtt.PUBACK, 1))
+	w.shorten(&w.carrier.timing.slow)
+	device.expect(w.message(0, 0, "new"))
 }

@@ -39,7 +39,7 @@ type source struct {
 	refusedBefore bool // it refused the login of an earlier connection
 
 	retryAt time.Time // zero unless another attempt follows
-	outage  time.Time // since when the broker has been failing
+	outage  time.Time // since when the broker has been failing or silent
 	retried bool
 	breaks  int
 
@@ -116,6 +116,7 @@ func (s *source) takeConnack(p piece) {
 		s.leave(fsm.CarryRefused)
 	default:
 		t.carrier.places.noteAnswer(s.place)
+		s.outage = time.Time{}
 		s.enter(draining)
 		if !s.accepted { // or the first attempt has created the session
 			s.denies = !connack.SessionPresent && t.connect.Version != mqtt.V31
@@ -158,6 +159,8 @@ func (s *source) advance() {
 		s.leave(cmp.Or(s.outcome, fsm.CarryInterrupted))
 	case s.state == resuming && (s.link.err != nil || t.hasPassed(waits.giveUp, s.since)):
 		s.fail(fsm.CarryUnreachable)
+	case s.state == resuming && s.outage.IsZero() && t.hasPassed(waits.greeting, s.since):
+		s.outage = t.carrier.places.noteFailure(s.place, s.since)
 	case s.state == draining:
 		s.advanceDrain()
 	case s.state == deleting:

@@ -11,10 +11,10 @@ const (
 // timing holds the waits of a transfer. Only tests change them.
 type timing struct {
 	tick     time.Duration // between two looks at the other waits
-	login    time.Duration // the place of the session may take to accept or refuse the device's credentials
-	greeting time.Duration // the device's CONNACK waits for anything else
+	login    time.Duration // a source may take to accept or refuse the device's credentials
+	greeting time.Duration // the device's CONNACK waits for the switch, or for a source that seems dead
 	slow     time.Duration // the device waits for a silent broker or for the switch
-	outage   time.Duration // newer messages wait for a source that is down, from the first failure on
+	outage   time.Duration // newer messages wait for a source that is down or silent, from the first failure on
 	retry    time.Duration // between two attempts at a source, at least
 	giveUp   time.Duration // a source may be silent; TCP needs that long to get through a full accept queue
 	ack      time.Duration // the device may be silent, or leave all messages of a source unacknowledged

@@ -112,15 +112,12 @@ func (t *transfer) chooseTick() time.Duration {
 	return t.backOff(t.carrier.timing.tick, longest, 40)
 }
 
-// isLoginJudged reports whether all sources have answered the CONNECT, or have had their time.
+// isLoginJudged reports whether all sources have answered the CONNECT, or have had their time. One that has
+// been silent for long gets little.
 func (t *transfer) isLoginJudged() bool {
 	waits := &t.carrier.timing
 	return !slices.ContainsFunc(t.sources, func(s *source) bool {
-		wait := waits.greeting
-		if s == t.holder {
-			wait = waits.login
-		}
-		return s.awaitsVerdict() && !t.hasPassed(wait, t.started)
+		return s.awaitsVerdict() && !t.hasPassed(waits.login, t.started) && !t.hasPassed(waits.outage, s.outage)
 	})
 }
 

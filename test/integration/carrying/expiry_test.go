@@ -1,0 +1,47 @@
+//go:build integration
+
+package carrying
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/test/harness/await"
+)
+
+// Mosquitto 2.0.11 stops sending a queue after a window of expired messages, with and without the marker.
+func TestCommandsBehindExpiredOnes(t *testing.T) {
+	t.Parallel()
+	for _, guarded := range []bool{false, true} {
+		t.Run(fmt.Sprint("guarded=", guarded), func(t *testing.T) {
+			t.Parallel()
+			w := newWorld(t, 1)
+			w.addMosquitto("west", guarded)
+			w.addMosquitto("east", false)
+			w.assignToWest(1)
+			d := &device{key: "d-0", version: 4, sleeps: true}
+			w.connect(d)
+			d.Disconnect()
+			for range 2 {
+				for range 70 {
+					brief := client.Command{Payload: new("brief"), QoS: new(uint8(1)), ExpirySeconds: new(uint32(1))}
+					_, err := w.api.SendCommand(w.ctx, d.key, brief)
+					w.check(err)
+				}
+				w.sendCommands(d, 3)
+			}
+			time.Sleep(2 * time.Second) // the broker counts in whole seconds
+			res, err := w.api.StartMove(w.ctx, client.MoveSpec{From: "west", To: "east"}, client.WriteOptions{})
+			w.check(err)
+			w.awaitCarried(res.Move.ID, 0)
+			w.connect(d)
+			w.awaitCarried(res.Move.ID, 1)
+			await.Nil(w, "the commands", d.findMissing)
+			if got := len(d.Received()); got != len(d.accepted) {
+				t.Errorf("%d messages, so not all of the brief ones had expired", got)
+			}
+		})
+	}
+}
