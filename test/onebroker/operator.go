@@ -209,7 +209,7 @@ func (o *operator) ask(ctx context.Context, device string) error {
 		out, _, _ := o.run(ctx, o.through, fmt.Sprint("device command ", device, " -o json --qos 1 --wait-reply ", wait), "--payload", payload)
 		_ = json.Unmarshal([]byte(out), &result) // without an outcome, the command counts as refused
 	})
-	pause(ctx, time.Second/2)
+	pause(ctx, 2*time.Second) // the command goes first
 	err := p.wake(ctx)
 	inTime := time.Since(sent.At) < wait/2
 	command.Wait()
