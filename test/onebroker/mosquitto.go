@@ -59,11 +59,15 @@ func (f *fleet) newMosquitto(ctx context.Context, node string) (broker, error) {
 	if out, err := exec.CommandContext(ctx, "mosquitto_passwd", "-U", dir+"/users").CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("hash passwords: %w: %s", err, out)
 	}
+	window := 20
+	if f.history.Broadcast { // in a resumed session, Mosquitto 2.0.11 lets a new message overtake those beyond its window
+		window = 5000
+	}
 	return &mosquitto{options: harness.MosquittoWithOptions{
 		Dir: dir, Listeners: []harness.MosquittoListener{{Port: f.takePort()}}, NoPacketLog: !f.Verbose,
 		Settings: []string{
 			"password_file " + dir + "/users", "acl_file " + dir + "/rules", "persistence true", "persistence_location " + dir + "/",
-			"max_queued_messages 10000",
+			"max_queued_messages 10000", fmt.Sprint("max_inflight_messages ", window),
 		},
 	}}, nil
 }
