@@ -28,7 +28,7 @@ export GOFLAGS := -trimpath $(filter-out -trimpath,$(shell $(GO) env GOFLAGS 2>/
 # Tests marked parallel wait for timers, elections and slow peers, not for processors.
 WAITING := -parallel 8
 TWO_AT_A_TIME = +$(MAKE) --no-print-directory --keep-going --jobs 2
-TEST_TAGS := integration,chaos,onebroker
+TEST_TAGS := integration,chaos
 APART    := -exec '$(CURDIR)/test/apart'
 
 # Tests that need Kubernetes, chromedp or FUSE are separate modules, so that users of api/client do not inherit those.
@@ -174,7 +174,7 @@ bench: ## every benchmark; BENCH=regexp chooses
 	$(call in-modules,$(MODULES),$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...)
 
 .PHONY: one-broker one-broker-long
-JUDGE = $(GO) test $(APART) -tags onebroker -count=1 -timeout 0 -v -run '^TestOneBroker$$' ./test/onebroker
+JUDGE = $(GO) test $(APART) -tags integration -count=1 -timeout 0 -v -run '^TestOneBroker$$' ./test/onebroker
 
 one-broker: build ## seeded histories at one Mosquitto and through three gateways: JUDGEFLAGS="-seeds 1-200" (docs/reference/one-broker.md)
 	$(JUDGE) $(JUDGEFLAGS)

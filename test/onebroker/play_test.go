@@ -1,4 +1,4 @@
-//go:build onebroker
+//go:build integration
 
 package onebroker
 
@@ -23,8 +23,9 @@ import (
 	"github.com/turnout-mqtt/turnout/test/harness"
 )
 
-// gateSeeds are fixed, so that a failure of the gate comes from a change and not from chance.
-const gateSeeds = "1-8"
+// gateSeeds are fixed, so that a failure of the gate comes from a change and not from chance. They are short, and
+// have moves, naps, a broadcast, retained values, an upgrade, and faults of gateways and brokers.
+const gateSeeds = "61,64,70,71,76,77,79,93"
 
 var (
 	program    = flag.String("program", "../../bin/turnout", "the build that is judged")
