@@ -103,6 +103,7 @@ func TestCompare(t *testing.T) {
 		blind              = func(h *History, _ *Record) { h.BlindChannel = true }
 		qos0               = func(_ *History, r *Record) { r.Sent["b"].Do, r.Sent["b"].Acknowledged = PublishQoS0, false }
 		expired            = func(_ *History, r *Record) { c := r.Connections[meter][0]; c.MustNotResume, c.Present = true, true }
+		deletes            = func(_ *History, r *Record) { r.Sent["new"].Do = Delete }
 		noReply            = func(_ *History, r *Record) { r.Unanswered = []string{"b"} }
 		unknown            = tells(DryRun, 1, "3 of the devices may lose subscriptions")
 		unread             = tells(MoveReport, 1, "retained: unlisted")
@@ -156,6 +157,7 @@ func TestCompare(t *testing.T) {
 		"the new one was refused":         {WrongRetained, excused, []change{finds(meter, "old"), refuses("new")}},
 		"and the old one is gone":         {WrongRetained, false, []change{finds(meter), refuses("new")}},
 		"a value stays behind":            {WrongRetained, excused, []change{blind, unread, finds(meter)}},
+		"and outlives its deletion":       {WrongRetained, excused, []change{blind, unread, finds(inspector, "old"), deletes}},
 		"and is hidden from applications": {WrongRetained, false, []change{blind, unread, finds(inspector)}},
 		"an application's order":          {Reordered, false, []change{swapUp, returns(1, 7, true)}},
 		"with an alarm":                   {Reordered, excused, []change{swapUp, returns(1, 7, true), tells(Alarm, 1, `application_order: "billing"`)}},

@@ -47,7 +47,7 @@ var excuses = []struct {
 	},
 	{
 		"a move reports retained messages that it may not read",
-		"what devices find retained. Applications still find the current value",
+		"what devices find retained. Applications find older values too, but never miss the current one",
 		evidence.wasLeftBehind,
 	},
 	{
@@ -237,9 +237,13 @@ func (e evidence) wasLeftBehind() bool {
 	if e.Kind != WrongRetained || !e.history.BlindChannel || e.findNotice(MoveReport, "retained") == nil {
 		return false
 	}
-	return e.Client != inspector || slices.ContainsFunc(e.Found, func(payload string) bool {
-		return !e.record.isReplaced(e.record.Sent[payload], func(later *Sent) bool { return later.Acknowledged })
-	})
+	for payload, s := range e.record.listWrites(e.Topic) {
+		isCurrent := !e.record.isReplaced(s, func(later *Sent) bool { return later.Acknowledged })
+		if isCurrent && (s.Do == Delete || slices.Contains(e.Found, payload)) {
+			return true
+		}
+	}
+	return e.Client != inspector
 }
 
 func (e evidence) hasOrderAlarm() bool {
