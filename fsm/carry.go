@@ -179,8 +179,7 @@ func (t *Topology) hasForeignSession(r *row, tenant Tenant) bool {
 func (t *Topology) sessionAt(r *row, slot int) StoredSession {
 	s := r.sessions.at(slot)
 	if s.At.Cluster == 0 || s.notesOnly {
-		home := r.homeAt(slot)
-		if c := t.byID[home.Cluster]; c != nil && c.Spec.CarrySessions && (home.Node != 0 || c.Spec.NotSticky) {
+		if home, known := t.findBroker(r.homeAt(slot)); known {
 			return t.presumeSession(home, s)
 		}
 	}
@@ -188,6 +187,21 @@ func (t *Topology) sessionAt(r *row, slot int) StoredSession {
 		return StoredSession{}
 	}
 	return s
+}
+
+// findBroker returns where a home that carries sessions would keep one. A device that was imported, and has not
+// connected since, has no node. From Level7 on, that does not matter if its cluster has only one place for sessions.
+func (t *Topology) findBroker(home Place) (_ Place, known bool) {
+	switch c := t.byID[home.Cluster]; {
+	case c == nil || !c.Spec.CarrySessions:
+		return home, false
+	case home.Node != 0 || c.Spec.NotSticky:
+		return home, true
+	case len(c.Nodes) == 1:
+		return Place{c.ID, c.Nodes[0].ID}, t.Features >= Level7
+	default:
+		return home, t.Features >= Level7 && c.Spec.NodesShare()
+	}
 }
 
 // findSession returns the session of a device and the cluster of its home.

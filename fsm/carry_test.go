@@ -268,3 +268,14 @@ func TestSubscriptionsAreBounded(t *testing.T) {
 		t.Fatal("a known set needs no room")
 	}
 }
+
+func TestImportedDeviceIsPresumedAtItsOnlyBroker(t *testing.T) {
+	w := learning(t, 0, "west")
+	w.must(assign("many", "west"), assign("many", "east"))
+	w.wantSources("many", "e1")
+	for _, n := range w.Topology().Cluster("west").Nodes[1:] {
+		w.must(&UpdateNodes{Cluster: "west", Remove: []NodeName{n.Name}})
+	}
+	w.must(assign("one", "west"), assign("one", "east"))
+	w.wantSources("one", "e1", "w1")
+}

@@ -48,21 +48,32 @@ type losses struct {
 	separate map[[2]fsm.Place]bool // caches Topology.SharesSessions
 	leaving  map[fsm.ClusterID]int // devices whose session is not at their target
 	unknown  map[fsm.ClusterID]int // of these, the ones whose subscriptions are neither noted nor stated
+	unplaced map[fsm.ClusterID]int // devices that may have a session at any of the cluster's independent nodes
 }
 
 func newLosses(tables *fsm.Tables) *losses {
-	return &losses{tables, map[[2]fsm.Place]bool{}, map[fsm.ClusterID]int{}, map[fsm.ClusterID]int{}}
+	return &losses{
+		tables: tables, separate: map[[2]fsm.Place]bool{},
+		leaving: map[fsm.ClusterID]int{}, unknown: map[fsm.ClusterID]int{}, unplaced: map[fsm.ClusterID]int{},
+	}
 }
 
 func (l *losses) addDevice(d *fsm.Device, to fsm.Place) {
 	topo, session := l.tables.Topology(), fsm.StoredSession{At: fsm.Place{Cluster: d.Cluster, Node: d.Binding}}
+	placed := d.Binding != 0
 	if topo.CarriesSessions() {
 		if stored := l.tables.StoredSession(d.Key, fsm.Tenant{}); stored.At.Cluster != 0 {
-			session = stored
+			session, placed = stored, true
 		}
 	}
 	from := topo.ClusterByID(session.At.Cluster)
-	if from == nil || session.At.Node == 0 && !from.Spec.NotSticky { // it has not connected there
+	if from == nil {
+		return
+	}
+	if !placed && !from.Spec.NotSticky { // it has not connected there through a gateway
+		if from.Spec.CarrySessions && from.ID != to.Cluster {
+			l.unplaced[from.ID]++
+		}
 		return
 	}
 	pair := [2]fsm.Place{session.At, to}
@@ -94,6 +105,10 @@ func (l *losses) listWarnings(topo *fsm.Topology, to *fsm.Cluster) (out []string
 		}
 	}
 	for _, from := range topo.Clusters {
+		if n := l.unplaced[from.ID]; n > 0 {
+			warn("%d of the devices have not connected through a gateway, and lose any session that they have at a node of "+
+				"cluster %s; assign each to its node first", n, from.Name)
+		}
 		if l.leaving[from.ID] == 0 {
 			continue
 		}
