@@ -36,7 +36,9 @@ func (n *Node) findUnreadable(ctx context.Context, at fsm.Place) ([]string, erro
 
 func (n *Node) repairPlaces(ctx context.Context) {
 	if n.awaitParts(ctx) == nil {
-		n.ledger.RepairPlaces(ctx, n.listConnections, n.gateway.ReconnectDevice)
+		n.ledger.RepairPlaces(ctx, ledger.Repair{
+			Connections: n.listConnections, Reconnect: n.gateway.ReconnectDevice, Answers: n.gateway.ProbePlace,
+		})
 	}
 }
 

@@ -36,3 +36,9 @@ func (g *Gateway) ProbeNode(ctx context.Context, c *fsm.Cluster, n fsm.Node) boo
 	why, unclear := g.brokers.CheckNode(ctx, c, n, dial.ProbeTimeout)
 	return why.Reason == "" || unclear
 }
+
+// ProbePlace reports whether a broker with the sessions of a place serves devices.
+func (g *Gateway) ProbePlace(ctx context.Context, at fsm.Place) bool {
+	cluster, node := g.tables.Topology().ResolvePlace(at)
+	return cluster != nil && g.brokers.AcceptsDevices(ctx, cluster, node)
+}

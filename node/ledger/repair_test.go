@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -10,13 +11,16 @@ import (
 )
 
 // repair runs the repair for a minute with the device connected at a place, and returns how often it had to reconnect.
-func (w *world) repair(at fsm.Place) (reconnects int) {
+func (w *world) repair(at fsm.Place) int32 {
 	ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute)
 	defer cancel()
-	w.RepairPlaces(ctx,
-		func(yield func(fsm.SessionOwner, fsm.Place) bool) { _ = reconnects > 0 || yield(pump, at) },
-		func(fsm.SessionOwner, fsm.Place) { reconnects++ })
-	return reconnects
+	var count atomic.Int32
+	w.RepairPlaces(ctx, Repair{
+		Connections: func(yield func(fsm.SessionOwner, fsm.Place) bool) { _ = count.Load() > 0 || yield(pump, at) },
+		Reconnect:   func(fsm.SessionOwner, fsm.Place) { count.Add(1) },
+		Answers:     func(context.Context, fsm.Place) bool { return !w.cutOff.Load() },
+	})
+	return count.Load()
 }
 
 func TestStalledGatewayTakesNoSessionBack(t *testing.T) {
@@ -63,5 +67,35 @@ func TestRepairWaitsForUnwrittenNotes(t *testing.T) {
 		if w.Note(connectAt(west), nil); w.repair(west) != 0 {
 			w.t.Error("a device must reconnect because there is no leader")
 		}
+	})
+}
+
+func TestQueueIsFetchedWhenItsObstacleIsGone(t *testing.T) {
+	for outcome, want := range map[fsm.CarryOutcome]int32{fsm.CarryUnreachable: 1, fsm.CarryUnconfirmed: 1, fsm.CarryNotEmpty: 0} {
+		simulate(t, func(w *world) {
+			w.Write(&fsm.RaiseFeatures{Level: fsm.Level7})
+			w.Note(fsm.SessionChange{Owner: pump, At: east, Connect: true, Left: west, Outcome: outcome}, nil)
+			if w.cutOff.Store(true); w.repair(east) != 0 {
+				w.t.Errorf("%s: the device reconnects in vain", outcome)
+			}
+			if w.cutOff.Store(false); w.repair(east) != want {
+				w.t.Errorf("%s: not %d reconnects", outcome, want)
+			}
+		})
+	}
+}
+
+func TestRepairKeepsWhatTheDeviceDeleted(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.Write(&fsm.RaiseFeatures{Level: fsm.Level7})
+		w.publish(values{"state": "1"})
+		w.arrive(east)
+		w.settle()
+		w.arrive(west) // through another gateway, and the device has given that up
+		w.settle()
+		w.store(east, values{"state": ""})
+		w.repair(east)
+		w.arrive(east)
+		w.wantRetained(fsm.RetainedCopied, values{})
 	})
 }

@@ -194,6 +194,9 @@ func (s *source) fail(outcome fsm.CarryOutcome) {
 	if s.state == draining {
 		s.breaks++
 	}
+	if s.breaks >= maxBreaks && outcome == fsm.CarryUnreachable {
+		outcome = fsm.CarryInterrupted // the broker answers, so a reconnect of the device would not help
+	}
 	s.leave(outcome)
 	if s.outage = t.carrier.places.noteFailure(s.place, t.loop.Now()); s.breaks < maxBreaks && !t.connect.CleanStart {
 		s.retryAt = t.loop.Now().Add(t.backOff(t.carrier.timing.retry, maxRetryPause, 8))
