@@ -30,6 +30,13 @@ func (l *Ledger) FindOutdated(o fsm.SessionOwner, at fsm.Place) (values fsm.Outd
 	return "", false
 }
 
+// IsCopy reports whether a message at a place is a copy of a retained one from the place of the session. It knows that
+// only between Prepare and the switch, and never blocks.
+func (l *Ledger) IsCopy(o fsm.SessionOwner, at fsm.Place, topic, payload string) bool {
+	job := l.copier.findJob(o)
+	return job != nil && job.To == at && job.IsFromLastStay(topic, payload)
+}
+
 // NoteRetained keeps an unfinished copy from undoing a retained message that was just published at a place. It returns
 // at once unless the copy could overlook that change, and otherwise within two seconds.
 func (l *Ledger) NoteRetained(ctx context.Context, o fsm.SessionOwner, at fsm.Place, topic string, payload []byte) {

@@ -79,6 +79,7 @@ type Copy struct {
 	subscribed []string // all its filters
 	switched   atomic.Bool
 	writing    atomic.Bool
+	newer      atomic.Pointer[fsm.OutdatedValues] // see IsFromLastStay
 	outdated   atomic.Pointer[fsm.OutdatedValues] // nil once a run has dealt with all sources
 
 	// What the tables said at the start.
@@ -157,6 +158,23 @@ func (c *Copy) Outdated() (values fsm.OutdatedValues, unfinished bool) {
 		return *p, true
 	}
 	return "", false
+}
+
+// IsFromLastStay reports whether a value or a deletion is from the device's stay at From. If the target sends it to a
+// session, a copy has published it there. Any goroutine may call it.
+func (c *Copy) IsFromLastStay(topic, payload string) bool {
+	newer := c.newer.Load()
+	return newer != nil && newer.Names(topic, payload)
+}
+
+func (c *Copy) noteLastStay(source *holding) {
+	var newer fsm.OutdatedValues
+	for topic, v := range source.record.Topics {
+		if v.Stay == source.record.Stay {
+			newer = newer.With(topic, source.Messages[topic].Payload)
+		}
+	}
+	c.newer.Store(&newer)
 }
 
 func (c *Copy) hideSuspects() {

@@ -109,6 +109,7 @@ func (r *run) applyLatest(ctx context.Context, sources []*holding) error {
 		r.unlisted = slices.Concat(r.unlisted, h.Unlisted, h.hidden)
 	}
 	defer r.recordSources(ctx, sources)()
+	r.noteLastStay(sources[0])
 	if r.switched.Load() || len(r.target.Unlisted) > 0 {
 		if err := r.readTarget(ctx, known); err != nil {
 			return err

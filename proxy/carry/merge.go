@@ -15,12 +15,14 @@ var errCutShort = errors.New("the old broker closed in the middle of a message")
 // Packet identifiers are never translated, because the table would be lost with the gateway. A message waits instead
 // while the device has its identifier open for another broker.
 type merger struct {
-	feeds  []*feed // oldest session first, the target last
-	order  []*feed // those that may deliver now, in their order; usually all
-	window int     // the device's Receive Maximum
-	out    []byte  // ready for the device
-	urgent []byte  // whole packets that overtake the feeds
-	within *feed   // out ends within a packet of this feed
+	feeds []*feed // oldest session first, the target last
+	order []*feed // those that may deliver now, in their order; usually all
+	// holds, if set, reports whether the first packet of a feed must wait.
+	holds  func(*feed) bool
+	window int    // the device's Receive Maximum
+	out    []byte // ready for the device
+	urgent []byte // whole packets that overtake the feeds
+	within *feed  // out ends within a packet of this feed
 
 	open map[uint16]*feed
 	// skip holds acknowledgements that the device owes to no broker.
@@ -93,7 +95,7 @@ func (m *merger) fill(now time.Time, limit int) (carried int, err error) {
 // chooseFeed returns the feed whose first packet may go to the device now, or nil.
 func (m *merger) chooseFeed() *feed {
 	for _, f := range m.order {
-		if len(f.queue) > 0 {
+		if len(f.queue) > 0 && (m.holds == nil || !m.holds(f)) {
 			id := f.queue[0].id
 			hasRoom := len(m.open) < m.window || len(m.open) == f.open // one broker alone keeps the limit itself
 			if id == 0 || m.open[id] == f || m.open[id] == nil && hasRoom {

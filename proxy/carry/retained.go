@@ -20,6 +20,8 @@ const (
 type RetainedGuard interface {
 	// FindOutdated returns the values at a place that the device must not get yet. It must not block.
 	FindOutdated(fsm.SessionOwner, fsm.Place) (values fsm.OutdatedValues, unfinished bool)
+	// IsCopy reports whether a message at a place comes from the copy of a retained one. It must not block.
+	IsCopy(owner fsm.SessionOwner, at fsm.Place, topic, payload string) bool
 	// NoteRetained keeps the copy from undoing a retained message of the device. It bounds its own time.
 	NoteRetained(ctx context.Context, owner fsm.SessionOwner, at fsm.Place, topic string, payload []byte)
 }

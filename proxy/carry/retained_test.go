@@ -36,6 +36,10 @@ func (g *guardedWorld) FindOutdated(fsm.SessionOwner, fsm.Place) (fsm.OutdatedVa
 	return g.outdated, true
 }
 
+func (*guardedWorld) IsCopy(_ fsm.SessionOwner, _ fsm.Place, _, payload string) bool {
+	return payload == "copy"
+}
+
 func (g *guardedWorld) NoteRetained(_ context.Context, _ fsm.SessionOwner, _ fsm.Place, topic string, payload []byte) {
 	g.noted <- topic + "=" + string(payload)
 }
@@ -69,4 +73,17 @@ func TestOutdatedRetainedMessagesAreHidden(t *testing.T) {
 		device.expect(w.retained(4, config, "old"))
 		w.awaitPlainRelay()
 	})
+}
+
+func TestCopyDoesNotOvertakeTheQueue(t *testing.T) {
+	w := newWorld(t, mqtt.V5, 1)
+	guardValues(w).finished.Store(true)
+	w.Note(fsm.SessionChange{Owner: pump, At: w.place("east"), Connect: true}, nil) // west was not drained
+	device, west := w.arrive("west", true)
+	west.send(w.message(0, 0, "first"), w.message(0, 0, "copy"))
+	east := w.resume("east")
+	east.send(w.connack(true, 0), w.message(0, 0, "second"))
+	west.grant(1)
+	w.finishDrain(east)
+	device.expect(w.connack(true, 0), w.message(0, 0, "first"), w.message(0, 0, "second"), w.message(0, 0, "copy"))
 }
