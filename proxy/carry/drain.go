@@ -55,6 +55,11 @@ func (s *source) isWorthWaitingFor() bool {
 func (s *source) advanceDrain() {
 	t, waits, gone := s.t, &s.t.carrier.timing, s.t.layer.isGone()
 	s.proof.advance()
+	if gone && !s.feed.isIdle() && s.proof.hasDeliveredQueue() && s.link.in.atBoundary() {
+		// Group messages have come since. Waiting for the next connection would not end, because more come meanwhile.
+		s.proof.sealed, s.feed.queue, s.feed.bytes = true, nil, 0
+		t.layer.abandonIDs(&s.feed)
+	}
 	switch {
 	case t.layer.kicked, gone && !s.feed.isIdle(), s.feed.open > 0 && t.hasPassed(waits.ack, s.feed.progress):
 		s.leave(fsm.CarryInterrupted)
@@ -145,7 +150,7 @@ func (s *source) judgeCarry() fsm.CarryOutcome {
 	switch {
 	case s.absent && !s.t.resumed:
 		return fsm.CarryNoSession
-	case !s.t.restore.complete && !s.t.hasConfirmedFilters():
+	case s.refusedBefore, !s.t.restore.complete && !s.t.hasConfirmedFilters():
 		return fsm.CarryUnknownSubscriptions
 	case s.t.restore.denied:
 		return fsm.CarryFilterDenied

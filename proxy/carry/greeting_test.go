@@ -1,7 +1,6 @@
 package carry
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -106,14 +105,14 @@ func TestRefusedLoginThatSubscribesGetsNewMessages(t *testing.T) {
 		w.accept("west").send(w.connack(false, 5))
 		guest.expect(w.connack(false, 0))
 		w.awaitPlainRelay()
-		guest.send(mqtt.AppendSubscribe(nil, mqtt.V311, 1, []byte("other"), 1))
-		east.grant(1)
-		guest.next()
-		w.expectOutcome("west", fsm.CarryRefused)
-		subs, _ := w.tables.Subscriptions(pump)
-		if !w.isSessionAt("east") || slices.ContainsFunc(subs, func(s fsm.Subscription) bool { return s.Filter == commands }) {
-			t.Fatalf("clean start %v: %+v with %v", clean, w.tables.StoredSession(pump.Key, pump.Tenant), subs)
+		for _, filter := range []string{"other", commands} {
+			guest.send(mqtt.AppendSubscribe(nil, mqtt.V311, 1, []byte(filter), 1))
+			east.grant(1)
+			if guest.next(); w.isSessionAt("east") != (filter == commands) {
+				t.Fatalf("clean start %v, %s: %+v", clean, filter, w.tables.StoredSession(pump.Key, pump.Tenant))
+			}
 		}
+		w.expectOutcome("west", fsm.CarryRefused)
 
 		w.connect.CleanStart = false
 		device, _ := w.arrive("east", !clean)
@@ -122,7 +121,7 @@ func TestRefusedLoginThatSubscribesGetsNewMessages(t *testing.T) {
 		device.expect(w.connack(false, 0), w.message(0, 0, "old"))
 		device.expectNothing()
 		w.finishDrain(west)
-		w.expectOutcome("west", fsm.CarryDone)
+		w.expectOutcome("west", fsm.CarryUnknownSubscriptions)
 	}
 }
 

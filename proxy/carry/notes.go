@@ -27,9 +27,8 @@ type notes struct {
 	resetDue bool
 	asked    *requests // nil while no request is open
 	// admit, if set, is asked whether to record a change. Only a transfer sets it.
-	admit func(*fsm.SessionChange) bool
-	// withheld is the arrival of a login that the old broker has refused. It is recorded at the first subscription.
-	withheld *fsm.SessionChange
+	admit    func(*fsm.SessionChange) bool
+	withheld *withheld // nil unless the old broker has refused the login
 }
 
 // requests are packets that are incomplete or not answered yet.
@@ -118,21 +117,12 @@ func (n *notes) matchAnswer(packet []byte) {
 	n.record(change)
 }
 
-// withholdArrival sets withheld. The connection has a new session, so it owns none of the noted subscriptions.
-func (n *notes) withholdArrival(from fsm.Place, clean bool) {
-	n.withheld = &fsm.SessionChange{
-		Owner: n.owner, At: n.at, From: from, Connect: true, Clean: clean, Reset: n.version != mqtt.V31,
-		Left: from, Outcome: fsm.CarryRefused,
-	}
-}
-
 func (n *notes) record(change fsm.SessionChange) {
 	if n.admit != nil && !n.admit(&change) {
 		return
 	}
-	if n.withheld != nil && len(change.Subscribe) > 0 {
-		n.ledger.Note(*n.withheld, nil)
-		n.withheld = nil
+	if n.withheld != nil && !n.releaseArrival(&change) {
+		return
 	}
 	n.resetDue = n.resetDue && !change.Incomplete // a reset would call the set complete
 	change.Owner, change.At = n.owner, n.at

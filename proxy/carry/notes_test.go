@@ -107,6 +107,7 @@ func FuzzStreams(f *testing.F) {
 func TestWithheldArrivalOutlastsAnUpgrade(t *testing.T) {
 	w := newWorld(t, mqtt.V5, 1)
 	w.Note(fsm.SessionChange{Owner: pump, From: w.place("west"), Left: w.place("west"), Outcome: fsm.CarryRefused}, nil)
+	w.Note(fsm.SessionChange{Owner: pump, At: w.place("west"), Subscribe: []fsm.Subscription{{Filter: "a"}}}, nil)
 	n := w.carrier.RestoreTap(&TapState{}, pump, w.place("east"), mqtt.V5)
 	n.Observe(relay.FromDevice, mqtt.Framer{}, []byte(requests5))
 	n.Observe(relay.ToDevice, mqtt.Framer{}, []byte(answers5))

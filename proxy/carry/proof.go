@@ -64,7 +64,7 @@ type proof struct {
 	counts      bool          // it began after the switch
 	lastMessage time.Time
 	freed       bool // the broker has been sent an acknowledgement since then, so its window has room
-	owed        int  // acknowledgements for the messages that were open when the stage began
+	owed        int  // acknowledgements for the messages that were open when it was drained
 
 	topic, nonce []byte
 	needsMarker  bool
@@ -81,8 +81,12 @@ func (p *proof) begin(keepAlive uint16) {
 	}
 }
 
-func (p *proof) enter(stage proofStage) {
-	p.stage, p.since, p.owed = stage, p.source.t.loop.Now(), p.source.feed.open
+func (p *proof) enter(stage proofStage) { p.stage, p.since = stage, p.source.t.loop.Now() }
+
+func (p *proof) noteDrained() {
+	if !p.drained {
+		p.drained, p.owed = true, p.source.feed.open
+	}
 }
 
 func (p *proof) noteAck(kind mqtt.PacketType) {
@@ -182,12 +186,14 @@ func (p *proof) advance() {
 	case p.stage == pinging && s.link.cluster.Spec.Driver == fsm.DriverEMQX:
 		// EMQX needs no marker, and can be set to disconnect a client that tries a forbidden topic.
 		p.enter(marking)
-	case p.stage == pinging && (t.hasPassed(waits.pause, p.lastMessage) || t.hasPassed(waits.slow, p.since)):
+	case p.stage == pinging && (t.hasPassed(waits.pause, p.lastMessage) || t.hasPassed(waits.slow, p.since) || s != t.holder):
 		p.subscribeToMarker()
 	case p.stage == marking && !p.needsMarker:
-		p.drained = true
+		p.noteDrained()
 	}
-	p.drained = p.drained || p.stage >= echoing && len(s.feed.queue) == 0 && !p.stall.possible
+	if p.stage >= echoing && len(s.feed.queue) == 0 && !p.stall.possible {
+		p.noteDrained()
+	}
 	p.sealed = p.sealed || p.isConclusive()
 }
 
@@ -254,9 +260,15 @@ func (p *proof) isConclusive() bool {
 	case p.resendsLate:
 		return false
 	}
-	// If the silence never comes, a second quiet round counts. Rounds prove nothing at ActiveMQ, which denies sessions.
-	steady := p.pinged.Sub(p.since) >= waits.slow && p.owed <= 0 && (!s.denies || s.question.speaksV5)
-	return p.followsSilence() || steady
+	// If the silence never comes, a second quiet round counts.
+	return p.followsSilence() || p.pinged.Sub(p.since) >= waits.slow && p.hasDeliveredQueue()
+}
+
+// hasDeliveredQueue reports whether the device has acknowledged all up to the point at which the queue was drained, and
+// that point can be trusted. It cannot at ActiveMQ, which denies sessions.
+func (p *proof) hasDeliveredQueue() bool {
+	s := p.source
+	return p.drained && p.owed <= 0 && !p.resendsLate && (!s.denies || s.question.speaksV5)
 }
 
 // isHopeless reports whether no proof can come.

@@ -157,3 +157,17 @@ func TestBroadcastsHoldNothingBackWithoutASwitch(t *testing.T) {
 	w.shorten(&w.carrier.timing.slow)
 	device.expect(w.message(0, 0, "new"))
 }
+
+func TestCarryEndsUnderABroadcastWithoutTheDevice(t *testing.T) {
+	w := newWorld(t, mqtt.V5, 1)
+	w.carrier.timing.settle = never
+	device, east, west := w.beginMove()
+	west.grant(0x87)
+	w.awaitProof("the end of the queue", func(p *proof) bool { return p.drained })
+	west.send(w.message(1, 1, "tick"))
+	device.expect(w.message(1, 1, "tick"))
+	device.send(disconnect)
+	east.expect(disconnect)
+	w.expectDeletion(west)
+	w.expectOutcome("west", fsm.CarryDone)
+}

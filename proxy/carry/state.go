@@ -50,7 +50,7 @@ func (c *Carrier) RestoreTap(st *TapState, owner fsm.SessionOwner, at fsm.Place,
 	}
 	n := &notes{ledger: c.ledger, owner: owner, at: at, version: version, resetDue: st.ResetDue}
 	if s := c.tables.StoredSession(owner.Key, owner.Tenant); s.IsWithheld() && !c.tables.Topology().SharesSessions(s.At, at) {
-		n.withholdArrival(s.At, false)
+		n.withholdArrival(c.tables, s.At, false)
 	}
 	if len(st.Waiting)+len(st.Partial[0])+len(st.Partial[1]) == 0 {
 		return n

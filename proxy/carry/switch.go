@@ -50,22 +50,6 @@ func (t *transfer) announce() {
 	t.notes.admit = t.compareChange
 }
 
-// withholdSession leaves everything at a holder that has refused the login, which may be that of somebody else with the
-// device's client identifier. The connection becomes the device's session only if it subscribes, and so shows that it
-// waits for messages. The old queue stays even then.
-func (t *transfer) withholdSession() {
-	t.refused = true
-	t.endBacklog()
-	for _, s := range t.sources {
-		if s.state < leaving {
-			s.leave(fsm.CarryInterrupted)
-		}
-	}
-	t.notes.admit = nil
-	t.notes.record(fsm.SessionChange{From: t.holder.place, Left: t.holder.place, Outcome: fsm.CarryRefused})
-	t.notes.withholdArrival(t.holder.place, t.arrived.Clean)
-}
-
 // isSwitchDue allows a retry only for the confirmation. A connection that the device has silently left must not take
 // the session back from a later one.
 func (t *transfer) isSwitchDue() bool {
