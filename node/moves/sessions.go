@@ -15,7 +15,9 @@ func reportSessions(counts []fsm.CarryCount) *client.MoveSessions {
 	}
 	out := &client.MoveSessions{}
 	add := func(about, reason, detail string, devices int) {
-		i := slices.IndexFunc(out.Reasons, func(r client.CarryReason) bool { return r.About == about && r.Reason == reason })
+		i := slices.IndexFunc(out.Reasons, func(r client.CarryReason) bool {
+			return r.About == about && r.Reason == reason && r.Detail == detail
+		})
 		if i < 0 {
 			i = len(out.Reasons)
 			out.Reasons = append(out.Reasons, client.CarryReason{About: about, Reason: reason, Detail: detail})
@@ -35,11 +37,18 @@ func reportSessions(counts []fsm.CarryCount) *client.MoveSessions {
 		}
 	}
 	for _, c := range counts {
-		if c.Retained != 0 {
+		if c.Retained == fsm.RetainedCopied && mayLackFilters(c.Session) {
+			add("retained", c.Retained.String(), "those on its device topics were copied; topics without its key may stay behind", c.Devices)
+		} else if c.Retained != 0 {
 			add("retained", c.Retained.String(), c.Retained.Explain(), c.Devices)
 		}
 	}
 	return out
+}
+
+// mayLackFilters reports whether a copy did not know all that the device subscribes to.
+func mayLackFilters(o fsm.CarryOutcome) bool {
+	return o == fsm.CarryNoSession || o == fsm.CarryUnknownSubscriptions
 }
 
 // losses gathers what the devices of a plan would leave behind.
