@@ -63,13 +63,17 @@ func (t SubscriptionTemplate) check() error {
 		return fmt.Errorf("must be at most %d bytes of printable UTF-8", maxTemplateBytes)
 	case strings.Contains(string(t), ","):
 		return errors.New("must not contain a comma; give each filter as an item of its own")
+	case strings.ContainsFunc(filter, func(r rune) bool { return unicode.In(r, unicode.Cf, unicode.Quotation_Mark) }):
+		return errors.New("must not contain quotes or invisible characters")
 	case hasQoS && qos != "0" && qos != "1" && qos != "2":
 		return errors.New("must end with qos=0, qos=1 or qos=2 if it names a QoS")
 	case strings.ContainsFunc(filter, unicode.IsSpace):
 		return errors.New(`must not contain a space, except as in "all/# qos=0"; separate filters with commas`)
 	case strings.Contains(strings.ToLower(filter), "qos="):
 		return errors.New(`needs a space before the QoS, as in "all/# qos=0"`)
-	case strings.ContainsAny(strings.NewReplacer(keyPlaceholder, "", clientIDPlaceholder, "").Replace(filter), "{}"):
+	case strings.Contains(filter, ";"):
+		return errors.New("must not contain a semicolon; separate filters with commas")
+	case hasForeignPlaceholder(filter):
 		return errors.New("{key} and {client_id} are the only placeholders")
 	}
 	if shared, ok := strings.CutPrefix(filter+"/", sharePrefix); ok {
@@ -84,6 +88,13 @@ func (t SubscriptionTemplate) check() error {
 		}
 	}
 	return nil
+}
+
+// hasForeignPlaceholder also finds those of the brokers' access rules, such as %c and ${username}.
+func hasForeignPlaceholder(filter string) bool {
+	return strings.Contains(filter, "${") ||
+		slices.ContainsFunc(strings.Split(filter, "/"), func(level string) bool { return level == "%c" || level == "%u" }) ||
+		strings.ContainsAny(strings.NewReplacer(keyPlaceholder, "", clientIDPlaceholder, "").Replace(filter), "{}")
 }
 
 func (s *ClusterSpec) validateDeviceSubscriptions() error {

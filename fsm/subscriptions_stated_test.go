@@ -97,6 +97,8 @@ func TestStatedSubscriptionsAreChecked(t *testing.T) {
 		"a\u00a0": "space", "a\tb": "printable", "a qos=3": "qos=2", "a qos=": "qos=2", "a;QoS=0": "space before",
 		"a/{id}": "placeholders", "a/{key": "placeholders", "a/#/b": "whole", "a+": "whole", "{key}#": "whole",
 		"$share": "GROUP", "$share/g": "GROUP", "$share/g/": "GROUP", "$share//a": "GROUP", "$share/{key}/a": "GROUP",
+		`"a"`: "quotes", "\u201ca\u201d": "quotes", "\ufeffa": "invisible", "a;b": "semicolon",
+		"to/%c/#": "placeholders", "to/${client_id}": "placeholders",
 		"a|a qos=0": "[1]: repeats", strings.Repeat("a|", MaxDeviceSubscriptions) + "b": "at most 64",
 	} {
 		spec := DefaultSpec()

@@ -15,7 +15,7 @@ import (
 const unreadableWait = 5 * time.Second
 
 // warnOfUnreadable tests one broker of each cluster between which the devices of a plan would take their retained
-// messages. A broker that is down causes no warning, because its copies wait for it.
+// messages.
 func (m *Moves) warnOfUnreadable(ctx context.Context, l *losses) []string {
 	topo, brokers := m.tables.Topology(), map[fsm.ClusterID]fsm.Place{}
 	for pair, separate := range l.separate {
@@ -40,8 +40,8 @@ func (m *Moves) warnOfUnreadable(ctx context.Context, l *losses) []string {
 			if topics, err := m.unreadable(ctx, at); err == nil && len(topics) > 0 {
 				warnings[i] = fmt.Sprintf("retained messages may be lost: the channel of cluster %s must be allowed to "+
 					"read and write %s", c.Name, strings.Join(topics, ", "))
-			} else if err != nil && ctx.Err() != nil {
-				warnings[i] = fmt.Sprintf("cluster %s did not show in time whether its channel may read retained messages", c.Name)
+			} else if err != nil {
+				warnings[i] = fmt.Sprintf("the channel of cluster %s could not be tested for retained messages: %v", c.Name, err)
 			}
 		})
 	}
