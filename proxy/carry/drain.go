@@ -44,7 +44,9 @@ func (s *source) isWorthWaitingFor() bool {
 		return false // the target's SUBACK is behind its messages
 	case !s.retryAt.IsZero(), s.state == resuming:
 		return !t.hasPassed(waits.outage, s.outage)
-	case s.state != draining || s.proof.drained:
+	case s.state != draining:
+		return false
+	case s.proof.drained && !s.proof.lagsBehind():
 		return false
 	case !t.isSwitched() && s.proof.caughtUp && (s != t.holder || t.hasPassed(waits.slow, t.announced)):
 		return len(s.feed.queue) > 0 // only a gateway that has missed the switch can add to this queue

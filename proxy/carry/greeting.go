@@ -13,7 +13,10 @@ func (t *transfer) mayGreet() bool {
 	case t.refused:
 		return true
 	case t.subscribed.IsZero():
-		return t.hasPassed(waits.slow, t.prepared) || !t.prepared.IsZero() && t.layer.target.isFull()
+		if t.targetLate.IsZero() && t.hasPassed(waits.slow, t.prepared) {
+			t.targetLate = t.loop.Now() // the gateway itself may have stalled, with the SUBACKs in its socket
+		}
+		return t.hasPassed(waits.greeting, t.targetLate) || !t.prepared.IsZero() && t.layer.target.isFull()
 	}
 	// A device without a session subscribes at once, and from its SUBACK on the target must get its messages.
 	return !t.switching || len(t.restore.granted) > 0 || t.restore.inPlace || t.hasPassed(waits.greeting, t.subscribed)

@@ -271,6 +271,13 @@ func (p *proof) hasDeliveredQueue() bool {
 	return p.drained && p.owed <= 0 && !p.resendsLate && (!s.denies || s.question.speaksV5)
 }
 
+// lagsBehind reports whether the proof waits in vain for another quiet round. A slow device cannot take each group
+// message from two brokers, so the source must go first again.
+func (p *proof) lagsBehind() bool {
+	t := p.source.t
+	return !p.sealed && !p.resendsLate && !p.isQuiet() && t.hasPassed(t.carrier.timing.slow, p.since)
+}
+
 // isHopeless reports whether no proof can come.
 func (p *proof) isHopeless() bool { return p.refused && p.resendsLate && p.source.question.answered }
 

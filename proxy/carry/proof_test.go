@@ -171,3 +171,18 @@ func TestCarryEndsUnderABroadcastWithoutTheDevice(t *testing.T) {
 	w.expectDeletion(west)
 	w.expectOutcome("west", fsm.CarryDone)
 }
+
+func TestSlowDeviceCatchesUpWithTheOldBrokerFirst(t *testing.T) {
+	w := newWorld(t, mqtt.V5, 1)
+	w.carrier.timing.settle = never
+	device, east, west := w.beginMove()
+	west.grant(0x87)
+	w.awaitProof("the end of the queue", func(p *proof) bool { return p.drained })
+	west.frozen.Store(true) // so no further round is quiet
+	west.send(w.message(1, 1, "tick"))
+	device.expect(w.message(1, 1, "tick"))
+	w.shorten(&w.carrier.timing.slow)
+	w.awaitProof("the lag", (*proof).lagsBehind)
+	east.send(w.message(1, 2, "tick"))
+	device.expectNothing()
+}

@@ -35,12 +35,13 @@ type transfer struct {
 	// When each step was taken; zero until then.
 	started, admitted, prepared, subscribed, greeted, announced, switched time.Time
 
-	refused   bool      // the holder has refused the login, so the session stays there
-	switching bool      // Ledger.Switch is running
-	retryAt   time.Time // after it has failed
-	fullSince time.Time // the target is not read, because its messages wait
-	unordered bool      // they wait no longer
-	finished  bool
+	refused    bool      // the holder has refused the login, so the session stays there
+	switching  bool      // Ledger.Switch is running
+	retryAt    time.Time // after it has failed
+	fullSince  time.Time // the target is not read, because its messages wait
+	targetLate time.Time // its SUBACKs are overdue
+	unordered  bool      // they wait no longer
+	finished   bool
 }
 
 // start puts a layer on the connection to the target and connects to the sources.
