@@ -144,7 +144,11 @@ func (e evidence) sawBreak() bool {
 	if c := e.connection; e.Kind == FalseWill {
 		return c.Ending == GaveUp || c.Ending == Broken && e.hadFaultIn(c.EndRound-1, c.EndRound)
 	}
-	return e.Kind == Lost && e.client.Session != Lasting && e.record.wasInterrupted(e.Client, e.sent.Round)
+	if e.Kind != Lost || e.client.Session == Lasting {
+		return false
+	}
+	wasReturning := func(c *Connection) bool { return c.Again && c.Began.Before(e.sent.At) && e.sent.At.Before(c.Ready) }
+	return e.record.wasInterrupted(e.Client, e.sent.Round) || e.findConnection(e.Client, wasReturning) != nil
 }
 
 func (e evidence) racedWithStop() bool {
