@@ -45,7 +45,7 @@ var carryOutcomes = [1 << outcomeBits]struct{ name, text string }{
 	CarryEnhancedAuth:         {"enhanced_authentication", "enhanced authentication cannot be replayed"},
 	CarryUnknownSubscriptions: {"unknown_subscriptions", "the subscriptions were not known"},
 	CarryFilterDenied:         {"filter_denied", "the new broker denied a filter"},
-	CarryNotNeeded:            {"not_needed", "the session is already where the device belongs"},
+	CarryNotNeeded:            {"not_needed", "the session is already where the device belongs, or none is known"},
 	CarryAbandoned:            {"abandoned", "the old broker was removed, or does not carry sessions"},
 }
 

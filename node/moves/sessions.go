@@ -115,8 +115,8 @@ func (l *losses) listWarnings(topo *fsm.Topology, to *fsm.Cluster) (out []string
 	}
 	for _, from := range topo.Clusters {
 		if n := l.unplaced[from.ID]; n > 0 {
-			warn("%d of the devices have not connected through a gateway, and lose any session that they have at a node of "+
-				"cluster %s; assign each to its node first", n, from.Name)
+			warn("%d of the devices have not connected through a gateway, and lose any session and retained messages "+
+				"that they have at a node of cluster %s; let them connect first", n, from.Name)
 		}
 		if l.leaving[from.ID] == 0 {
 			continue
