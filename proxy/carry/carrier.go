@@ -142,15 +142,17 @@ func (c *Carrier) Attach(a Arrival, pair *relay.Pair, answer []byte) []byte {
 		pair.Tally = pair.Tally.WithTap(n)
 	}
 	c.places.noteAnswer(a.At)
+	believed := c.places.believeConnack(a.At, &connack)
 	// A device can be in the middle of a packet only after enhanced authentication. Its old session then waits.
 	if len(from) > 0 && pair.Framer.AtBoundary() {
 		t := &transfer{
 			carrier: c, arrival: a, connect: connect, notes: n, arrived: arrived, resumed: connack.SessionPresent,
+			lostAtTarget: believed && !connack.SessionPresent && connect.Version != mqtt.V31 && topo.SharesSessions(stored.At, a.At),
 		}
 		t.start(pair.Upstream, answer[:length], answer[length:], from, stored)
 		return nil
 	}
-	switch believed := c.places.believeConnack(a.At, &connack); {
+	switch {
 	case connect.CleanStart:
 		arrived.Reset = true
 	case connack.SessionPresent, connect.Version == mqtt.V31: // 3.1 has no such flag

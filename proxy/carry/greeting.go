@@ -34,7 +34,7 @@ func (t *transfer) isSessionPresent() bool {
 // lacksSubscriptions reports whether the device must subscribe again, although it may have had a session. That includes
 // a session at the target that was begun by another login, which the old broker refused.
 func (t *transfer) lacksSubscriptions() bool {
-	return !t.restore.complete || t.restore.denied ||
+	return !t.restore.complete || t.restore.denied || t.guessed && t.holder != nil && t.holder.isUnheard() ||
 		slices.ContainsFunc(t.sources, func(s *source) bool { return s.refusedBefore && s.accepted })
 }
 

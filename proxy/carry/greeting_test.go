@@ -136,3 +136,25 @@ func TestSessionThatExpiresAtHomeLeavesNoNotes(t *testing.T) {
 		}
 	})
 }
+
+func TestSessionThatExpiresAfterTheSwitchStaysExpired(t *testing.T) {
+	w := newWorld(t, mqtt.V5, 1)
+	w.Note(fsm.SessionChange{Owner: pump, At: w.place("east"), Connect: true}, nil)
+	device, east := w.arrive("east", false)
+	w.resume("west").send(w.connack(false, 0))
+	device.expect(w.connack(false, 0))
+	device.send(w.message(0, 0, "up"))
+	east.expect(w.message(0, 0, "up")) // and no SUBSCRIBE before it
+}
+
+func TestStatedFiltersAloneAreNoSession(t *testing.T) {
+	w := newWorld(t, mqtt.V5, 1)
+	w.tables.Write(&fsm.RaiseFeatures{Level: fsm.Level7})
+	w.tables.EditSpec(func(s *fsm.ClusterSpec) { s.DeviceSubscriptions = []fsm.SubscriptionTemplate{commands} })
+	w.tables.Write(&fsm.RemoveDevices{Keys: []fsm.DeviceKey{pump.Key}})
+	w.tables.Assign(pump.Key, "west")
+	device, east := w.arrive("east", false)
+	w.resume("west").close()
+	east.grant(1)
+	device.expect(w.connack(false, 0))
+}

@@ -97,7 +97,8 @@ func (m *merger) chooseFeed() *feed {
 	for _, f := range m.order {
 		if len(f.queue) > 0 && (m.holds == nil || !m.holds(f)) {
 			id := f.queue[0].id
-			hasRoom := len(m.open) < m.window || len(m.open) == f.open // one broker alone keeps the limit itself
+			// The target alone keeps the limit itself.
+			hasRoom := len(m.open) < m.window || len(m.open) == f.open && f == m.feeds[len(m.feeds)-1]
 			if id == 0 || m.open[id] == f || m.open[id] == nil && hasRoom {
 				return f
 			}

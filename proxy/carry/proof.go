@@ -183,6 +183,7 @@ func (p *proof) advance() {
 		}
 		s.link.send(mqtt.AppendPing(nil))
 	case !ready || !p.isQuiet() || p.stall.possible:
+	case p.stage == pinging && s.retried && !t.hasPassed(waits.recovery, s.since):
 	case p.stage == pinging && s.link.cluster.Spec.Driver == fsm.DriverEMQX:
 		// EMQX needs no marker, and can be set to disconnect a client that tries a forbidden topic.
 		p.enter(marking)

@@ -58,7 +58,7 @@ func (t *transfer) subscribeAtTarget(subs []fsm.Subscription, complete bool) {
 
 // hasSessionExpired reports whether no broker has a session of the device. Its subscriptions have then ended too.
 func (t *transfer) hasSessionExpired() bool {
-	return !t.resumed && t.holder != nil && t.holder.hasExpired() &&
+	return !t.resumed && (t.lostAtTarget || t.holder != nil && t.holder.hasExpired()) &&
 		!slices.ContainsFunc(t.sources, func(s *source) bool { return !s.absent })
 }
 

@@ -95,7 +95,11 @@ func (s *source) begin() {
 		s.skip(fsm.CarryShared)
 	default:
 		s.link = dialPlace(t, s.place, &s.feed, s.takePacket)
-		s.link.send(mqtt.AppendReplay(nil, t.connect, cmp.Or(t.connect.SessionExpiry, fallbackExpiry)))
+		connect := t.connect
+		if connect.ReceiveMaximum < mosquittoWindow { // see stall; the merger keeps the device's limit
+			connect = mqtt.WithoutReceiveMaximum(connect)
+		}
+		s.link.send(mqtt.AppendReplay(nil, connect, cmp.Or(connect.SessionExpiry, fallbackExpiry)))
 		s.enter(resuming)
 	}
 }
@@ -144,6 +148,9 @@ func (s *source) awaitsVerdict() bool {
 	}
 	return !s.separate
 }
+
+// isUnheard reports whether the broker was asked for the session, and has not answered.
+func (s *source) isUnheard() bool { return !s.accepted && !s.absent }
 
 // hasExpired reports whether the broker has said that it has no session, and can be believed.
 func (s *source) hasExpired() bool { return s.denies && s.absent && s.question.speaksV5 }

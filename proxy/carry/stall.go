@@ -5,8 +5,8 @@ import "github.com/turnout-mqtt/turnout/proxy/mqtt"
 const (
 	mosquittoQueue  = 1000 // its defaults
 	mosquittoWindow = 20
-	maxNudges       = 200
-	idFirstNudge    = idMarkerFilter - maxNudges
+	nudges          = mosquittoQueue / mosquittoWindow
+	idFirstNudge    = idMarkerFilter - nudges
 )
 
 // stall guards a proof against a fault of Mosquitto 2.0.11. If a whole window of queued messages has expired, it drops
@@ -32,8 +32,7 @@ func (p *proof) nudgeBroker() {
 		return
 	}
 	p.stall.nudged = true
-	connect := &p.source.t.connect
-	for i := range min(maxNudges, mosquittoQueue/min(mosquittoWindow, max(1, connect.ReceiveMaximum))) {
-		p.source.link.send(mqtt.AppendSubscribe(nil, connect.Version, idFirstNudge+i, p.topic, 2))
+	for i := range uint16(nudges) {
+		p.source.link.send(mqtt.AppendSubscribe(nil, p.source.t.connect.Version, idFirstNudge+i, p.topic, 2))
 	}
 }

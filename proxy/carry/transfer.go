@@ -21,6 +21,9 @@ type transfer struct {
 	arrived fsm.SessionChange // what announce records
 	resumed bool              // the target had a session
 	notes   *notes
+	// lostAtTarget says that the tables have the session at the target, which credibly denies it.
+	lostAtTarget bool
+	guessed      bool // its subscriptions are not all noted, so the device may never have had a session
 
 	loop    *event.Loop
 	timer   event.Timer
@@ -58,6 +61,7 @@ func (t *transfer) start(target *event.Conn, connack, rest []byte, from []fsm.Pl
 		}
 	}
 	t.restore.inPlace = t.resumed && c.tables.Topology().SharesSessions(stored.At, t.arrival.At)
+	t.guessed = !stored.Complete
 	t.layer = newLayer(t, target, bytes.Clone(connack))
 	t.findBacklog(stored.Left)
 	t.layer.takeFromTarget(rest)

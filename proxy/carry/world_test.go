@@ -151,7 +151,7 @@ func (w *world) resume(at fsm.ClusterName) *peer {
 	c, err := mqtt.ParseConnect(p.next(), true)
 	w.check(err)
 	if c.CleanStart || c.HasWill || string(c.Password) != "secret" || string(c.ClientID) != "pump" ||
-		c.TopicAliasMaximum != 0 || c.Version == mqtt.V5 && c.SessionExpiry == 0 {
+		c.TopicAliasMaximum != 0 || c.ReceiveMaximum < mosquittoWindow || c.Version == mqtt.V5 && c.SessionExpiry == 0 {
 		w.Fatalf("the session is resumed with %x", mqtt.AppendConnect(nil, c))
 	}
 	return p

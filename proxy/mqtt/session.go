@@ -2,6 +2,7 @@ package mqtt
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/turnout-mqtt/turnout/proxy/internal/wire"
 )
@@ -85,15 +86,26 @@ func ParseAck(packet []byte) (id uint16, code byte) {
 // AppendReplay appends a CONNECT with the identity and the credentials of c, without a will and without topic aliases.
 // It resumes the session, which 5.0 then keeps for expiry seconds. With expiry 0 it deletes the session instead.
 func AppendReplay(dst []byte, c Connect, expiry uint32) []byte {
-	list := binary.BigEndian.AppendUint32([]byte{propSessionExpiry}, expiry)
-	for in := (wire.Cursor{Rest: c.Properties}); len(in.Rest) > 0; {
+	c.Properties = appendOtherProperties(
+		binary.BigEndian.AppendUint32([]byte{propSessionExpiry}, expiry), c.Properties, propSessionExpiry, propTopicAliasMaximum)
+	c.CleanStart, c.HasWill = expiry == 0, false
+	return AppendConnect(dst, c)
+}
+
+// WithoutReceiveMaximum returns a CONNECT that leaves the number of unacknowledged messages to the broker.
+func WithoutReceiveMaximum(c Connect) Connect {
+	c.Properties = appendOtherProperties(nil, c.Properties, propReceiveMaximum)
+	return c
+}
+
+func appendOtherProperties(dst, properties []byte, omitted ...byte) []byte {
+	for in := (wire.Cursor{Rest: properties}); len(in.Rest) > 0; {
 		from := in.Rest
-		if p := in.TakeProperty(); !in.Failed && p.ID != propSessionExpiry && p.ID != propTopicAliasMaximum {
-			list = append(list, from[:len(from)-len(in.Rest)]...)
+		if p := in.TakeProperty(); !in.Failed && !slices.Contains(omitted, p.ID) {
+			dst = append(dst, from[:len(from)-len(in.Rest)]...)
 		}
 	}
-	c.CleanStart, c.HasWill, c.Properties = expiry == 0, false, list
-	return AppendConnect(dst, c)
+	return dst
 }
 
 // AppendSessionEnd appends a client's DISCONNECT of 5.0 that deletes the session (§3.14.2.2.2).
