@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -42,7 +43,13 @@ func newSite(t *testing.T) site {
 
 func (s site) start(dir string, args ...string) *siteGateway {
 	s.t.Helper()
-	args = quickArgs(dir, append([]string{"--broker", s.broker, "--config", s.config}, args...)...)
+	// Tests stop a gateway and start another at its peer address. With port 0, a third one could get that port meanwhile.
+	ports, err := harness.FreePorts(1)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	peer := "127.0.0.1:" + strconv.Itoa(ports[0])
+	args = quickArgs(dir, append([]string{"--broker", s.broker, "--config", s.config, "--peer", peer}, args...)...)
 	g := &siteGateway{quickGateway: quickGateway{t: s.t, server: startServe(s.t, args...)}}
 	await.True(s.t, "the gateway starts or ends", func() bool { return len(g.stdout.out)+len(g.done) > 0 })
 	for len(g.done) > 0 && len(g.stderr.out) > 0 {
