@@ -63,7 +63,7 @@ function explain(error, inputs, top, kind = 'bad') {
   const rest = []
   let first = null
   for (const e of error.errors || []) {
-    const i = inputs.find(i => !i.row.hidden && i.at.some(place => e.location === place || e.location.startsWith(place + '.') || e.location.startsWith(place + '[')))
+    const i = inputs.find(i => !i.row.hidden && i.at.some(place => e.location === place || e.location.startsWith(place + '.')))
     if (i) i.wrong(e.message)
     else rest.push(e)
     first ||= i
