@@ -40,7 +40,7 @@ type ClusterSpec struct {
 
 	CarrySessions bool `json:"carry_sessions,omitempty" since:"3" doc:"Subscriptions, queued and retained messages follow a device when it leaves this cluster or its node"`
 
-	DeviceSubscriptions []string `json:"device_subscriptions,omitempty" since:"4" doc:"Topic filters of the devices whose own subscriptions no gateway has seen in full, at most 64. {key} and {client_id} stand for the device. The QoS is 1, unless a space and qos=0 or qos=2 follow the filter"`
+	DeviceSubscriptions []string `json:"device_subscriptions,omitempty" since:"4" doc:"Topic filters of the devices whose own subscriptions no gateway has seen in full, at most 64. {key} and {client_id} stand for the device. The QoS is 1, unless a space and qos=0 or qos=2 follow the filter" nullable:"false"`
 }
 
 // UpstreamTLS says how the nodes of a cluster are met over TLS.
