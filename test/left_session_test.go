@@ -30,9 +30,10 @@ func TestSessionLeftBehind(t *testing.T) {
 	if _, err = w.connect(persistent); err != nil {
 		t.Fatal(err)
 	}
-	if s, ok := west.cluster.Client("d"); !ok || s.Connected {
-		t.Fatalf("the old cluster has %+v, %v", s, ok)
-	}
+	w.eventually("the old cluster to read the DISCONNECT", func() (bool, string) {
+		s, ok := west.cluster.Client("d")
+		return ok && !s.Connected, fmt.Sprintf("%+v, %v", s, ok)
+	})
 	w.eventually("the end of the old connection", func() (bool, string) {
 		page, err := w.operator().DeviceSessions(w.ctx, "d")
 		return err == nil && len(page.Items) == 1, fmt.Sprint(page.Items, err)

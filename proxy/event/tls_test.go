@@ -13,6 +13,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -80,9 +81,11 @@ func TestTinyRecordsTakeTurns(t *testing.T) {
 	onEach(t, func(t *testing.T, g *Group) {
 		config := serverConfig(t)
 		var came, seen, most int // of the loop alone
-		done := make(chan struct{})
+		busy, done := make(chan struct{}), make(chan struct{})
+		noteBusy := sync.OnceFunc(func() { close(busy) })
 		_, beside := listenLocal(t, g, ListenOptions{}, func(c *Conn) {
 			c.SetHandler(handler(func(c *Conn, _ Events) {
+				noteBusy()
 				most, seen = max(most, came-seen), came
 				if came < records {
 					c.Resume() // reads nothing: there is always something
@@ -103,6 +106,7 @@ func TestTinyRecordsTakeTurns(t *testing.T) {
 		if _, err := dial(t, beside).Write([]byte("x")); err != nil {
 			t.Fatal(err)
 		}
+		wait(t, busy, "the other connection") // or all records could be read before it is accepted
 		p := dialUpdater(t, addr)
 		for range records {
 			p.send(23, []byte{'d'})
