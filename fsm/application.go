@@ -69,6 +69,8 @@ type ApplicationLeg struct {
 	Subscribed      bool     `cbor:"3,keyasint,omitempty"` // the broker has granted all filters
 	OwesCleanStart  bool     `cbor:"4,keyasint,omitempty"` // the broker may still have an earlier session
 	OwesUnsubscribe []string `cbor:"5,keyasint,omitempty"` // filters that the broker may still have
+	// At is the node that had the session last, where nodes share sessions; 0 if that is not known. Level7.
+	At NodeID `cbor:"6,keyasint,omitempty"`
 }
 
 // Application finds a record, nil if there is none.

@@ -25,6 +25,10 @@ type Application struct {
 	Problem     string           `json:"problem,omitempty" doc:"The first missing leg, and why"`
 	Filters     []string         `json:"filters,omitempty" doc:"Not in lists"`
 	Legs        []ApplicationLeg `json:"legs,omitempty" doc:"Not in lists"`
+
+	Clusters []string `json:"clusters,omitempty" doc:"As its listener lists them; * stands for all"`
+	Behind   []string `json:"behind,omitempty" doc:"Legs whose brokers may still have queued messages for its connection"`
+	Nodes    []string `json:"nodes,omitempty" doc:"cluster/node that has its session, for each cluster whose nodes share sessions"`
 }
 
 // ApplicationConnection is the present connection of an application. Its counters start at 0.

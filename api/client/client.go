@@ -83,10 +83,13 @@ type WriteOptions struct {
 	IfNoneMatch bool          // the record must not exist
 	WaitAll     bool          // wait until every gateway has applied the write
 	WaitTimeout time.Duration // bound of that wait, 0 for the gateway's default of 10 s
+	// DryRun changes nothing, and returns the assessment. Operations that have none refuse it, as older gateways do.
+	DryRun bool
+	Force  bool // also if a finding blocks the change
 }
 
 func (w WriteOptions) query() url.Values {
-	q := url.Values{}
+	q := addFlags(url.Values{}, map[string]bool{"dry_run": w.DryRun, "force": w.Force})
 	if w.WaitAll {
 		q.Set("wait", "all")
 		if w.WaitTimeout > 0 {
@@ -260,6 +263,8 @@ func (c *Client) write(ctx context.Context, method, path string, segments []stri
 
 func (w WriteOptions) wait() time.Duration {
 	switch {
+	case w.DryRun:
+		return previewWait
 	case !w.WaitAll:
 		return 0
 	case w.WaitTimeout > 0:

@@ -45,13 +45,15 @@ type FleetResult struct {
 	Devices  *RuleForecast `json:"devices,omitempty" doc:"With dry_run, if rules change: their effect on devices"`
 	Index    uint64        `json:"index,omitempty" doc:"Raft index of the last write; missing if nothing was written"`
 	Lagging  []string      `json:"lagging,omitzero" doc:"With wait=all: gateways that have not applied it yet"`
+
+	Assessment *Assessment `json:"assessment,omitempty" doc:"What the change does to devices and applications; with dry_run always, otherwise if it does anything"`
 }
 
 // ApplyOptions say how to apply a Fleet.
 type ApplyOptions struct {
 	DryRun bool // change nothing
 	Prune  bool // remove the clusters, static nodes and rules that a given section does not have
-	Force  bool // store rules although one of them could never apply
+	Force  bool // store rules although one of them could never apply, and apply although a finding blocks it
 	// ChangeRing also replaces the ring that a rebalance gives a cluster. Otherwise that ring stays, with a warning.
 	ChangeRing bool
 }

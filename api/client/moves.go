@@ -90,6 +90,8 @@ type MovePlan struct {
 	NewRing   bool           `json:"new_ring,omitempty" doc:"The rebalance switches the cluster to the even hash ring, also if no device moves"`
 	Refusal   string         `json:"refusal,omitempty" doc:"Why the move would not start; absent: it would"`
 	Coverage
+
+	Assessment *Assessment `json:"assessment,omitempty" doc:"What the move would do to devices and applications. The warnings repeat its findings"`
 }
 
 // MoveResult is the answer to the start of a move.

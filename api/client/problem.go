@@ -46,6 +46,8 @@ type Problem struct {
 	Code   string        `json:"code" doc:"Stable code, for programs"`
 	Errors []FieldError  `json:"errors,omitempty" doc:"What is wrong with which part of the request"`
 	Import *ImportResult `json:"import,omitempty" doc:"How far an import came before it stopped"`
+	// Assessment comes with CodeInUse if a finding blocks the change.
+	Assessment *Assessment `json:"assessment,omitempty" doc:"Why the change was refused; force=true overrides that"`
 	// RequestID also stands in the gateway's audit line.
 	RequestID string `json:"request_id,omitempty"`
 	// RetryAfter is taken from the header of the same name, 0 without it.

@@ -50,6 +50,8 @@ type RulesResult struct {
 
 // RuleChanges is what a new list of rules would do.
 type RuleChanges struct {
+	Assessment *Assessment `json:"assessment,omitempty" doc:"What the rules would do to devices and applications"`
+
 	Added     []string     `json:"added" nullable:"false"`
 	Changed   []string     `json:"changed" nullable:"false"`
 	Removed   []string     `json:"removed" nullable:"false"`

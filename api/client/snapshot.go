@@ -31,12 +31,15 @@ type RestoreResult struct {
 	Checksum string `json:"checksum" doc:"Of the restored tables, 16 hexadecimal digits"`
 	Devices  int    `json:"devices"`
 	Clusters int    `json:"clusters"`
+
+	Assessment *Assessment `json:"assessment,omitempty" doc:"What the restore does to devices and applications"`
 }
 
 // RestoreOptions say how a backup is taken back.
 type RestoreOptions struct {
 	DryRun       bool // verify everything and replace nothing
 	OtherCluster bool // take a backup of another cluster of gateways
+	Force        bool // also if a finding blocks the restore
 }
 
 // SaveSnapshot streams a backup of the gateway's tables into w. It has no timeout but ctx. What w got is a backup only if there was no error and
@@ -59,6 +62,6 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
 // RestoreSnapshot replaces the tables of all gateways by a backup. It has no timeout but ctx. Only the leader does; another gateway refuses with
 // CodeNotLeader.
 func (c *Client) RestoreSnapshot(ctx context.Context, backup io.Reader, o RestoreOptions) (RestoreResult, error) {
-	q := addFlags(url.Values{}, map[string]bool{"dry_run": o.DryRun, "force_other_cluster": o.OtherCluster})
+	q := addFlags(url.Values{}, map[string]bool{"dry_run": o.DryRun, "force_other_cluster": o.OtherCluster, "force": o.Force})
 	return callUnbounded[RestoreResult](ctx, c, request{method: http.MethodPut, path: "/v1/snapshot", query: q, stream: backup, media: mediaOctets})
 }

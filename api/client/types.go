@@ -271,6 +271,8 @@ type ImportResult struct {
 	Created      int           `json:"created,omitempty" doc:"Devices that had no record before the import"`
 	Missing      int           `json:"missing,omitempty" doc:"With a removal: keys that had no record"`
 	Changes      *ImportEffect `json:"changes,omitempty" doc:"With dry_run: what the import would do"`
+
+	Assessment *Assessment `json:"assessment,omitempty" doc:"What the change does to devices and applications; with dry_run always, otherwise if it does anything"`
 }
 
 // ImportEffect counts devices by what an import would do with their records.
@@ -288,6 +290,8 @@ type WriteResult struct {
 	Version uint64   `json:"version,omitempty" doc:"Version of the record now; missing after a deletion"`
 	Lagging []string `json:"lagging,omitzero" doc:"With wait=all: ids of gateways that had not applied the write in time; empty when all had"`
 	Warning string   `json:"warning,omitempty" doc:"A risk that comes with the change"`
+
+	Assessment *Assessment `json:"assessment,omitempty" doc:"What the change does to devices and applications; with dry_run always, otherwise if it does anything"`
 }
 
 // Command is sent to a device through the channel of its cluster. Exactly one of Payload and PayloadBase64 is given.
