@@ -73,6 +73,17 @@ type ApplicationLeg struct {
 	At NodeID `cbor:"6,keyasint,omitempty"`
 }
 
+// NameSessionNode returns "cluster/node" for the At of a leg, if the tables have that node.
+func (t *Topology) NameSessionNode(leg Leg, at NodeID) (name string, known bool) {
+	if c := t.ClusterByID(leg.Cluster); c != nil && at != 0 {
+		_, known = c.Node(at)
+	}
+	if !known {
+		return "", false
+	}
+	return t.LegName(Leg{Cluster: leg.Cluster, Node: at}), true
+}
+
 // Application finds a record, nil if there is none.
 func (t *Topology) Application(id ApplicationID) *Application {
 	if i, ok := t.searchApplication(id); ok {

@@ -26,7 +26,13 @@ func (*PutApplication) Kind() Kind { return KindPutApplication }
 // Kind implements Command.
 func (*RemoveApplication) Kind() Kind { return KindRemoveApplication }
 
-func (*PutApplication) features() Features    { return FeaturesFourth }
+func (c *PutApplication) features() Features {
+	if slices.ContainsFunc(c.Application.Legs, func(l ApplicationLeg) bool { return l.At != 0 }) {
+		return Level7
+	}
+	return FeaturesFourth
+}
+
 func (*RemoveApplication) features() Features { return FeaturesFourth }
 
 // Validate implements Command.
@@ -183,6 +189,9 @@ func (t *Topology) mergeApplications(running []*Application) {
 		a.Version = t.Index
 		for j := range a.Legs {
 			a.Legs[j].Subscribed = a.Legs[j].Subscribed && i < len(running)
+			if i >= len(running) || t.Features < Level7 {
+				a.Legs[j].At = 0
+			}
 		}
 		_ = t.setApplication(a) // beyond the limits, the application is told that it has no session, and subscribes
 	}

@@ -43,6 +43,7 @@ func (g runningGateways) Alive(id fsm.GatewayID) bool { return g.locator.IsRunni
 
 // listApplications describes the applications of this gateway for the admin API.
 func (n *Node) listApplications() (list []client.Application) {
+	topo := n.tables.Topology()
 	for _, s := range n.listeners.Statuses() {
 		a := client.Application{
 			Listener: s.Key.Listener, User: s.Key.User, ClientID: s.Key.ClientID, Persistent: s.Persistent, Filters: s.Filters,
@@ -51,9 +52,18 @@ func (n *Node) listApplications() (list []client.Application) {
 				Received: s.Received, Published: s.Published, Refused: s.Refused, LastRefusal: s.LastRefusal,
 			},
 		}
+		for _, name := range s.Clusters {
+			a.Clusters = append(a.Clusters, string(name))
+		}
 		for _, l := range s.Legs {
+			if l.Behind {
+				a.Behind = append(a.Behind, topo.LegName(l.Leg))
+			}
+			if name, known := topo.NameSessionNode(l.Leg, l.At); known {
+				a.Nodes = append(a.Nodes, name)
+			}
 			a.Legs = append(a.Legs, client.ApplicationLeg{
-				Name: n.tables.Topology().LegName(l.Leg), Connected: l.Connected, Subscribed: l.Subscribed,
+				Name: topo.LegName(l.Leg), Connected: l.Connected, Subscribed: l.Subscribed,
 				Problem: l.Problem, Warning: l.Warning,
 			})
 		}

@@ -107,6 +107,8 @@ func applicationFields(x *client.Application) []field {
 	fields := []field{
 		{"client id", x.ClientID}, {"user", x.User}, {"listener", x.Listener}, {"id", x.ID}, {"state", x.State},
 		{"persistent", cmp.Or(yes(x.Persistent), "no")}, {"left", format(x.Left)}, {"expires", format(x.Expires)},
+		{"clusters", strings.Join(x.Clusters, ", ")}, {"session on", strings.Join(x.Nodes, ", ")},
+		{"behind at", strings.Join(x.Behind, ", ")},
 	}
 	if c := x.Connection; c != nil {
 		fields = append(fields, []field{

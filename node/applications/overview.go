@@ -182,8 +182,16 @@ func describeRecord(topo *fsm.Topology, record *fsm.Application) client.Applicat
 	for _, f := range record.Filters {
 		a.Filters = append(a.Filters, f.Filter)
 	}
+	for _, name := range record.Clusters {
+		a.Clusters = append(a.Clusters, string(name))
+	}
 	for _, leg := range topo.LegsOf(record.Clusters) {
 		state := record.Leg(leg)
+		if state != nil {
+			if name, known := topo.NameSessionNode(leg, state.At); known {
+				a.Nodes = append(a.Nodes, name)
+			}
+		}
 		out := client.ApplicationLeg{Name: topo.LegName(leg), Subscribed: state != nil && state.Subscribed}
 		if !out.Subscribed && len(record.Filters) > 0 {
 			out.Problem = "not subscribed until the application connects"

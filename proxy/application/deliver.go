@@ -50,6 +50,9 @@ type receipt struct {
 }
 
 func (r receipt) send() {
+	if r.qos > 0 {
+		r.link.probe.acked++
+	}
 	switch r.qos {
 	case 1:
 		r.link.sendAck(mqtt.PUBACK, r.id)
@@ -95,6 +98,9 @@ func (k *link) readPublish(h packet.Header) error {
 	if err != nil || p.Dup && s.inbound.open[deriveID(l.slot, p.ID)] == (receipt{k, p.ID, p.QoS}) {
 		l.chargeInbox(-cost)
 		return err
+	}
+	if p.QoS > 0 {
+		k.countMessage()
 	}
 	k.matchFilters(&p)
 	l.checkOrigin(&p)
@@ -144,6 +150,9 @@ func (k *link) skipPublish(h packet.Header) error {
 	}
 	k.session.mu.Lock()
 	defer k.session.mu.Unlock()
+	if p.QoS > 0 {
+		k.countMessage()
+	}
 	k.dropOversized(&p, h.Size(), "the listener's max_packet_bytes")
 	return nil
 }

@@ -20,13 +20,14 @@ type leg struct {
 	slot    uint16 // its range of packet identifiers
 	stop    context.CancelFunc
 
-	link    *link     // nil while it is not connected
-	since   time.Time // of the last connect or loss, unless it is flapping
-	flaps   int       // links in a row that did not last
-	tried   bool      // the first attempt has ended
-	missed  bool      // the link came after the application was accepted
-	failure string    // why there is no link
-	refusal *refusal  // the broker's answer to the last attempt, if it was about the application
+	link    *link      // nil while it is not connected
+	at      fsm.NodeID // the node that had the session last, where nodes share sessions
+	since   time.Time  // of the last connect or loss, unless it is flapping
+	flaps   int        // links in a row that did not last
+	tried   bool       // the first attempt has ended
+	missed  bool       // the link came after the application was accepted
+	failure string     // why there is no link
+	refusal *refusal   // the broker's answer to the last attempt, if it was about the application
 	warning string
 
 	subscribed      bool // the broker's session has all filters, as far as is known

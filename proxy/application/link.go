@@ -48,6 +48,7 @@ type link struct {
 	paused   bool            // it is not being read, because the application is behind
 	caughtUp bool            // what the broker had queued has arrived
 	progress uint64          // counts PUBACKs and pauses
+	probe    queueProbe
 }
 
 func newLink(l *leg, n fsm.Node, conn net.Conn, v mqtt.Version) *link {
@@ -55,7 +56,7 @@ func newLink(l *leg, n fsm.Node, conn net.Conn, v mqtt.Version) *link {
 		session: l.session, leg: l, node: n, conn: conn, version: v, shares: v == mqtt.V5, began: time.Now(),
 		inFlight: map[uint16]*transfer{}, requests: map[uint16]*exchange{}, denied: map[string]byte{},
 	}
-	k.out.ready.L = &l.session.mu
+	k.out.ready.L, k.probe.wake = &l.session.mu, make(chan struct{}, 1)
 	source := gatherReads(conn, conn, bufferBytes/4, &l.session.mu, l.isBusy)
 	k.in = bufio.NewReaderSize(readerFunc(func(p []byte) (int, error) {
 		if k.pingInterval > 0 { // only time spent reading counts as the broker's silence
@@ -106,6 +107,7 @@ func (k *link) serve(ctx context.Context) error {
 		k.stop(explainLoss(k.readPackets()))
 		_, _ = io.Copy(io.Discard, k.conn) // see closeGently
 	})
+	halves.Go(func() { k.probeQueue(ctx) })
 	for pause(ctx, k.pingInterval) {
 		k.sendPing()
 	}
@@ -137,6 +139,10 @@ func (k *link) attach() {
 		l.subscribed = false
 	}
 	l.link, l.tried, l.failure, l.refusal, l.owesClean = k, true, "", nil, false
+	if l.place.Node == 0 {
+		l.at = k.node.ID
+	}
+	k.beginProbe()
 	if !l.isFlapping() {
 		l.since = time.Now()
 	}
@@ -184,8 +190,8 @@ func (k *link) sendPing() {
 	s := k.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	k.out.buffer = mqtt.AppendPing(k.out.buffer)
-	k.out.wake()
+	k.writePing()
+	k.probe.overdue, k.probe.recent = k.probe.recent, k.probe.received
 	if len(k.requests) == 0 && !s.subs.changing {
 		for text := range k.denied {
 			k.subscribeAgain(s.subs.filters[text])
@@ -228,6 +234,7 @@ func (k *link) readControl(h packet.Header) error {
 	}
 	switch h.Type() {
 	case mqtt.PINGRESP:
+		k.handlePingResponse()
 		return nil
 	case mqtt.PUBACK, mqtt.PUBREL, mqtt.SUBACK, mqtt.UNSUBACK:
 		ack, err := packet.ParseAck(h, body, k.version)

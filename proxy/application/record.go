@@ -45,7 +45,7 @@ func (s *session) loadRecord() {
 			continue
 		}
 		l := s.addLeg(saved.Leg, saved.Slot)
-		l.subscribed, l.owesClean = saved.Subscribed, saved.OwesCleanStart
+		l.subscribed, l.owesClean, l.at = saved.Subscribed, saved.OwesCleanStart, saved.At
 		for _, text := range saved.OwesUnsubscribe {
 			l.owesUnsubscribe[text] = true
 		}
@@ -106,10 +106,14 @@ func (s *session) buildRecord() fsm.Application {
 		a.Filters = append(a.Filters, s.subs.filters[text])
 	}
 	for _, l := range s.legs {
-		a.Legs = append(a.Legs, fsm.ApplicationLeg{
+		saved := fsm.ApplicationLeg{
 			Leg: l.place, Slot: l.slot, Subscribed: l.subscribed, OwesCleanStart: l.owesClean,
 			OwesUnsubscribe: slices.Sorted(maps.Keys(l.owesUnsubscribe)),
-		})
+		}
+		if s.srv.opts.Tables.Topology().Features >= fsm.Level7 {
+			saved.At = l.at
+		}
+		a.Legs = append(a.Legs, saved)
 	}
 	return a
 }

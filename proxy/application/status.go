@@ -17,6 +17,7 @@ type Status struct {
 	Since            time.Time
 	Persistent       bool
 	Filters          []string
+	Clusters         []fsm.ClusterName // as its listener lists them
 	// Messages to the application, its messages that brokers took, and refused messages and filters.
 	Received, Published, Refused uint64
 	LastRefusal                  string
@@ -29,10 +30,12 @@ type LegStatus struct {
 	Cluster    fsm.ClusterName
 	Node       fsm.NodeName // empty if one connection serves the whole cluster
 	Connected  bool
-	Subscribed bool      // the broker has all filters
-	Since      time.Time // of the last connect or loss
-	Problem    string    // why the application misses messages of this broker now
-	Warning    string    // why it may have missed some before
+	Subscribed bool       // the broker has all filters
+	Behind     bool       // the broker may have queued messages for this persistent session
+	At         fsm.NodeID // the node that had the session last, where nodes share sessions; 0 if unknown
+	Since      time.Time  // of the last connect or loss
+	Problem    string     // why the application misses messages of this broker now
+	Warning    string     // why it may have missed some before
 }
 
 // Statuses describes the connected applications, oldest first.
@@ -51,7 +54,7 @@ func (srv *Server) Statuses() (list []Status) {
 func (s *session) describe() Status {
 	status := Status{
 		Key: s.key, Remote: s.client.Remote.String(), Protocol: s.connect.Version.String(), Since: s.since,
-		Persistent: s.expiry > 0, Filters: slices.Sorted(maps.Keys(s.subs.filters)),
+		Persistent: s.expiry > 0, Filters: slices.Sorted(maps.Keys(s.subs.filters)), Clusters: s.listener.Clusters,
 		Received: s.inbound.count, Published: s.outbound.count, Refused: s.refused, LastRefusal: s.lastRefusal,
 	}
 	t := s.srv.opts.Tables.Topology()
@@ -73,6 +76,7 @@ func (s *session) describe() Status {
 
 func (l *leg) describe() LegStatus {
 	status := LegStatus{Connected: l.link != nil, Subscribed: l.subscribed, Since: l.since, Warning: l.warning}
+	status.Behind, status.At = l.mayHoldMessages(), l.at
 	switch k := l.link; {
 	case k == nil:
 		status.Problem, status.Subscribed = l.failure, l.subscribed && l.session.expiry > 0

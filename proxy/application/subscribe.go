@@ -56,10 +56,7 @@ func (s *session) queueRequest(h packet.Header, body []byte) error {
 func (s *session) noteChange() {
 	s.subs.unsaved = true
 	s.changed.Broadcast()
-	select {
-	case s.subs.wake <- struct{}{}:
-	default:
-	}
+	notify(s.subs.wake)
 }
 
 // serveRequests serves one request at a time, and keeps the record up to date in between.
