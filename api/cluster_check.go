@@ -18,7 +18,12 @@ import (
 
 func (a *API) registerClusterCheck() {
 	register(a, RoleAdmin, op("check-cluster", http.MethodPost, "/v1/clusters/{cluster}/check",
-		"Test settings of a broker cluster from this gateway without storing them: files, credentials, management URLs and nodes"), a.checkCluster)
+		"Test settings of a broker cluster from this gateway without storing them: files, credentials, management URLs, nodes and the channel"), a.checkCluster)
+}
+
+// NamedClusterChecker is a ClusterChecker that needs to know which stored cluster a spec would replace.
+type NamedClusterChecker interface {
+	CheckNamedCluster(ctx context.Context, name fsm.ClusterName, spec fsm.ClusterSpec) []client.ClusterFinding
 }
 
 type checkClusterInput struct {
@@ -44,7 +49,9 @@ func (a *API) checkCluster(ctx context.Context, in *checkClusterInput) (*answer[
 		return nil, err
 	}
 	found := a.ownURLs(cmd.Spec.ManagementURLs, in.host)
-	if len(found) == 0 && a.opts.ClusterChecker != nil {
+	if named, ok := a.opts.ClusterChecker.(NamedClusterChecker); ok && len(found) == 0 {
+		found = named.CheckNamedCluster(ctx, name, cmd.Spec)
+	} else if len(found) == 0 && a.opts.ClusterChecker != nil {
 		found = a.opts.ClusterChecker.CheckCluster(ctx, cmd.Spec)
 	}
 	if guessed && len(found) > 0 && !slices.ContainsFunc(found, func(f client.ClusterFinding) bool { return f.Wrong }) {

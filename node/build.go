@@ -194,7 +194,7 @@ func (n *Node) buildAPI(o Options, _ rpc.Mux) (err error) {
 		FleetHealth: n.fleet, Activity: n.fleet, Events: n.fleet.Events(), Series: n.fleet.Charts(),
 		Upgrader: fleet.Upgrader{Asker: n.peer}, Applications: &n.applications, Commander: n.commands, Moves: n.moves,
 
-		Adopter: n.newAdopter(), ClusterChecker: checker{upstream.NewChecker(n.guard)},
+		Adopter: n.newAdopter(), ClusterChecker: checker{upstream.NewChecker(n.guard), n.newTrial()},
 		StoredSessions: storedSessions{commander: n.commander, tables: n.tables, locator: n.locator},
 	})
 	return err

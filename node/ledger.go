@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"strings"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -33,16 +32,6 @@ func (n *Node) followRestores(ctx context.Context) {
 
 func (n *Node) findUnreadable(ctx context.Context, at fsm.Place) ([]string, error) {
 	return retained.FindUnreadable(ctx, n.retained, n.tables.Topology(), at)
-}
-
-// tryChannel logs in at a node with the credential of its cluster's channel, and tries the rights that carrying needs.
-// The cluster need not be in the tables. Each problem is a sentence. An error means that nothing was found out.
-func (n *Node) tryChannel(ctx context.Context, c *fsm.Cluster, node fsm.Node) (problems []string, err error) {
-	topics, err := n.findUnreadable(ctx, fsm.Place{Cluster: c.ID, Node: node.ID})
-	if len(topics) > 0 {
-		problems = append(problems, "it must be allowed to read and write "+strings.Join(topics, ", "))
-	}
-	return problems, err
 }
 
 func (n *Node) repairPlaces(ctx context.Context) {

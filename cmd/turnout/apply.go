@@ -117,8 +117,9 @@ func (a *app) previewFleet(
 		return res, err
 	}
 	for _, change := range res.Changes {
-		if change.Kind == "cluster" && slices.ContainsFunc(change.Fields, concernsBrokers) {
-			if err := a.checkFleetCluster(ctx, cl, file, change.Name); err != nil {
+		refuses := slices.ContainsFunc(change.Fields, concernsBrokers)
+		if change.Kind == "cluster" && (refuses || slices.ContainsFunc(change.Fields, concernsRights)) {
+			if err := a.checkFleetCluster(ctx, cl, file, change.Name, refuses); err != nil {
 				return res, err
 			}
 		}
@@ -126,14 +127,18 @@ func (a *app) previewFleet(
 	return res, nil
 }
 
-// concernsBrokers reports whether cluster set tests a change of this field.
+// concernsBrokers reports whether a change of this field is stored only if the cluster can work.
 func concernsBrokers(f client.FleetField) bool {
-	flag := strings.NewReplacer(".kind", "", "_urls", "-url", ".", "-", "_", "-").Replace(f.Name)
-	return slices.Contains(checkedFlags, flag) || strings.HasPrefix(f.Name, "addresses.")
+	return slices.Contains(checkedFlags, findFlag(f.Name)) && !concernsRights(f)
 }
 
-// checkFleetCluster has the gateway test a cluster. What may pass is a warning; what cannot work is an error.
-func (a *app) checkFleetCluster(ctx context.Context, cl *client.Client, file *fleetfile.File, name string) error {
+// concernsRights reports whether a change of this field starts a check that only warns.
+func concernsRights(f client.FleetField) bool {
+	return slices.Contains(advisedFlags, findFlag(f.Name)) || f.Name == "channel.reply_credential"
+}
+
+// checkFleetCluster has the gateway test a cluster. What cannot work is an error if refuses is set; all else is a warning.
+func (a *app) checkFleetCluster(ctx context.Context, cl *client.Client, file *fleetfile.File, name string, refuses bool) error {
 	spec := file.Fleet.Clusters[name]
 	if len(spec.ManagementURLs) == 0 {
 		spec.Driver = cmp.Or(spec.Driver, "static")
@@ -144,7 +149,7 @@ func (a *app) checkFleetCluster(ctx context.Context, cl *client.Client, file *fl
 	}
 	for _, f := range check.Findings {
 		text := file.Locate("clusters."+name+strings.TrimPrefix(f.Location, "body")) + ": " + f.Message
-		if f.Wrong {
+		if f.Wrong && refuses {
 			return errors.New(text + "; nothing was written; --force stores it anyway")
 		}
 		fmt.Fprintf(a.stderr, "turnout: apply: warning: %s\n", oneLine(text))

@@ -40,7 +40,8 @@ node that devices must reach elsewhere. They recognise EMQX 4, 5 and 6, RabbitMQ
 brokers, give a DNS name as dns://NAME[:PORT] or dns://_SERVICE._tcp.NAME, or list the nodes with --node alone.
 
 The gateway first tests files, credentials, URLs and nodes. If the settings cannot work, it stores nothing; --force stores them without
-a test. A broker that is not up yet is only a warning.
+a test. A broker that is not up yet is only a warning. So is a channel that cannot log in, or that lacks a right which commands or
+--carry-sessions need.
 
 --management-url is the URL of the brokers. The URL of the gateway is TURNOUT_URL or --gateway-url.`,
 		Example: `  turnout cluster add west --management-url http://10.20.0.1:18083 --credential file:/run/secrets/west --channel emqx
@@ -68,7 +69,7 @@ a test. A broker that is not up yet is only a warning.
 		o.IfNoneMatch = true
 		res, err := cl.PutCluster(ctx, args[0], spec, o)
 		if err != nil {
-			return err
+			return nameFlags(c, err)
 		}
 		return a.printWrite(res, fmt.Sprintf("cluster %s added", cell(args[0])))
 	})
@@ -114,7 +115,7 @@ changes one address. The change is refused if somebody else changed the cluster 
 		o.IfMatch = cluster.Version
 		res, err := cl.PutCluster(ctx, args[0], spec, o)
 		if err != nil {
-			return err
+			return nameFlags(c, err)
 		}
 		return a.printWrite(res, fmt.Sprintf("cluster %s changed", cell(args[0])))
 	})

@@ -21,6 +21,49 @@ var checkedFlags = []string{
 	"tls", "tls-server-name", "tls-ca", "tls-insecure", "tls-cert", "tls-key", "proxy-protocol", "sharing",
 }
 
+// advisedFlags change what the channel must be allowed to do. They start a check too, but one that only warns.
+var advisedFlags = []string{"carry-sessions", "topic", "reply-topic"}
+
+// flagsOfFields has the fields of a cluster whose flag is not simply the field's name with hyphens.
+var flagsOfFields = map[string]string{
+	"addresses": "node", "management_urls": "management-url", "channel.kind": "channel", "channel.topic": "topic",
+	"channel.reply_topic": "reply-topic", "channel.reply_credential": "reply-credential",
+	"standby_after_seconds": "standby-after", "standby_return_seconds": "standby-return",
+}
+
+// findFlag returns the name of the flag that sets a field of a cluster, if there is such a flag.
+func findFlag(field string) string {
+	field, _, _ = strings.Cut(field, "[")
+	if strings.HasPrefix(field, "addresses.") {
+		field = "addresses"
+	}
+	return cmp.Or(flagsOfFields[field], strings.NewReplacer(".", "-", "_", "-").Replace(field))
+}
+
+// nameField returns the flag of the command that sets a field, or else the field.
+func nameField(c *cobra.Command, field string) string {
+	flag := findFlag(field)
+	if c.Flags().Lookup(flag) == nil {
+		return field
+	}
+	if _, item, ok := strings.Cut(field, "["); ok { // of a flag that is repeated
+		flag += "[" + item
+	}
+	return "--" + flag
+}
+
+// nameFlags makes the refusal of a cluster's settings name flags instead of fields.
+func nameFlags(c *cobra.Command, err error) error {
+	if p, ok := errors.AsType[*client.Problem](err); ok {
+		for i, e := range p.Errors {
+			if field, ok := strings.CutPrefix(e.Location, "body."); ok {
+				p.Errors[i].Location = "body." + nameField(c, field) // problemText leaves out the part of the request
+			}
+		}
+	}
+	return err
+}
+
 func addForceFlag(c *cobra.Command) *bool {
 	return c.Flags().Bool("force", false, "store the settings without testing them")
 }
@@ -28,7 +71,8 @@ func addForceFlag(c *cobra.Command) *bool {
 // checkSpec has the gateway test the settings and choose a missing driver.
 // What may pass is a warning; what cannot work is an error.
 func (a *app) checkSpec(ctx context.Context, c *cobra.Command, cl *client.Client, name string, spec *client.ClusterSpec) error {
-	if !slices.ContainsFunc(checkedFlags, c.Flags().Changed) {
+	refuses := slices.ContainsFunc(checkedFlags, c.Flags().Changed)
+	if !refuses && !slices.ContainsFunc(advisedFlags, c.Flags().Changed) {
 		return nil
 	}
 	check, err := cl.CheckCluster(ctx, name, *spec)
@@ -38,8 +82,8 @@ func (a *app) checkSpec(ctx context.Context, c *cobra.Command, cl *client.Client
 	spec.Driver = cmp.Or(spec.Driver, check.Driver)
 	var wrong []string
 	for _, f := range check.Findings {
-		text := subject(f.Location, *spec) + f.Message
-		if f.Wrong {
+		text := subject(c, f.Location, *spec) + f.Message
+		if f.Wrong && refuses {
 			wrong = append(wrong, text)
 		} else {
 			fmt.Fprintf(a.stderr, "turnout: cluster %s: warning: %s\n", c.Name(), oneLine(text))
@@ -52,7 +96,7 @@ func (a *app) checkSpec(ctx context.Context, c *cobra.Command, cl *client.Client
 }
 
 // subject names the part of the settings that a finding is about, in the words of the command line.
-func subject(location string, spec client.ClusterSpec) string {
+func subject(c *cobra.Command, location string, spec client.ClusterSpec) string {
 	for i, u := range spec.ManagementURLs {
 		if location == fmt.Sprintf("body.management_urls[%d]", i) {
 			return u + ": "
@@ -62,6 +106,6 @@ func subject(location string, spec client.ClusterSpec) string {
 	case "body", "addresses": // the message names the node
 		return ""
 	default:
-		return "--" + strings.NewReplacer(".", "-", "_", "-").Replace(part) + ": "
+		return nameField(c, part) + ": "
 	}
 }

@@ -154,6 +154,19 @@ func TestVerbs(t *testing.T) {
 				{Location: "body.management_urls[0]", Message: "connection refused"},
 			}}),
 		}},
+		{"cluster_set_channel_warning", "cluster set lab --carry-sessions", "", map[string][]answer{
+			"GET /v1/clusters/lab": ok(lab), "PUT /v1/clusters/lab": ok(written),
+			"POST /v1/clusters/lab/check": ok(client.ClusterCheck{Findings: []client.ClusterFinding{
+				{Location: "body.channel.credential", Message: "the broker refuses this user and password"},
+				{Location: "body.channel.reply_credential", Message: `"file:/key" cannot be read on this gateway`, Wrong: true},
+				{Location: "body.channel.kind", Message: "the broker does not support retained messages"},
+			}}),
+		}},
+		{"cluster_add_refused_topic", "cluster add lab --node a=10.30.0.1:1883 --channel mqtt --topic all --force", "", map[string][]answer{
+			"PUT /v1/clusters/lab": refused(422, client.Problem{Code: client.CodeInvalid, Errors: []client.FieldError{
+				{Location: "body.channel.topic", Message: "must contain {key}"}, {Location: "body.channel.qos", Message: "must be 0 or 1"},
+			}}),
+		}},
 		{"cluster_add_force", "cluster add west --management-url http://10.20.0.1:18083 --credential file:/key --force", "", map[string][]answer{"PUT /v1/clusters/west": ok(written)}},
 		{"cluster_set_wrong", "cluster set lab --tls", "", map[string][]answer{
 			"GET /v1/clusters/lab": ok(lab),

@@ -2,6 +2,7 @@ package retained
 
 import (
 	"context"
+	"crypto/rand"
 	"slices"
 	"strings"
 	"time"
@@ -28,6 +29,24 @@ func FindUnreadable(ctx context.Context, b Brokers, topo *fsm.Topology, at fsm.P
 	}
 	return hidden, err
 }
+
+// ListTestFilters returns the filters that a copy lists for a device: those of the device topics, and the gateways'
+// own. The key is made up, and so is each topic that [FillTestTopic] makes of a filter.
+func ListTestFilters(topo *fsm.Topology, key fsm.DeviceKey) (devices, own []string) {
+	for _, level := range []string{"device", "shared", "end", "echo", "wildcard"} {
+		own = append(own, ownTopics+level+"/"+string(key))
+	}
+	return listFilters(topo, key), own
+}
+
+// NewTestKey returns a key that no device has. The application listener hides the topics that contain it.
+func NewTestKey() fsm.DeviceKey { return fsm.DeviceKey(testLevel + "-" + rand.Text()[:8]) }
+
+// FillTestTopic returns a topic that a filter matches.
+func FillTestTopic(filter string) string { return testLevels.Replace(filter) }
+
+// OwnFilter covers the topics of the gateways' records and markers.
+const OwnFilter = ownTopics + "#"
 
 // testReading returns the filters for which a test message does not come back. Mosquitto grants any subscription and
 // silently withholds what its access rules deny, so an empty listing alone proves nothing.

@@ -58,13 +58,19 @@ func NewChecker(g *driver.Guard) *Checker {
 // Check reads the files and variables that the spec refers to, asks the management URLs, and sends a CONNECT to the nodes. It returns within
 // seconds and changes nothing. It does not connect where upstream.allow forbids it.
 func (c *Checker) Check(ctx context.Context, spec fsm.ClusterSpec) []Finding {
+	found, _ := c.Inspect(ctx, spec)
+	return found
+}
+
+// Inspect is Check. It also returns the nodes that are worth further tests: all but those that are down or have a finding.
+func (c *Checker) Inspect(ctx context.Context, spec fsm.ClusterSpec) ([]Finding, []driver.Member) {
 	ctx, cancel := context.WithTimeout(ctx, c.limits.all)
 	defer cancel()
 	select {
 	case c.slots <- struct{}{}:
 		defer func() { <-c.slots }()
 	case <-ctx.Done():
-		return []Finding{{Text: "the gateway is busy with other checks: nothing was checked"}}
+		return []Finding{{Text: "the gateway is busy with other checks: nothing was checked"}}, nil
 	}
 	found := checkReferences(&spec)
 	var nodes []driver.Member
@@ -73,7 +79,8 @@ func (c *Checker) Check(ctx context.Context, spec fsm.ClusterSpec) []Finding {
 	} else if len(found) == 0 { // otherwise the URLs would only say the same again
 		found, nodes = c.checkURLs(ctx, &spec)
 	}
-	return append(found, c.checkNodes(ctx, &spec, nodes)...)
+	ofNodes, good := c.checkNodes(ctx, &spec, nodes)
+	return append(found, ofNodes...), good
 }
 
 // checkReferences reads what the references of the spec lead to.
@@ -92,7 +99,11 @@ func checkReferences(spec *fsm.ClusterSpec) (found []Finding) {
 		_, err = driver.ReadCA(spec.TLS.CA)
 		refuse("tls.ca", err)
 		_, err = dial.ReadKeyPair(spec.TLS.Cert, spec.TLS.Key)
-		refuse("tls.cert", err)
+		if _, ofCert := dial.ReadReference(spec.TLS.Cert, 1); ofCert == nil { // the key is unusable, or does not fit
+			refuse("tls.key", err)
+		} else {
+			refuse("tls.cert", err)
+		}
 	}
 	return found
 }
@@ -166,11 +177,14 @@ func (c *Checker) speaksTLS(ctx context.Context, u *url.URL) bool {
 	return tls.Client(conn, &tls.Config{ServerName: u.Hostname(), InsecureSkipVerify: true, MinVersion: tls.VersionTLS12}).HandshakeContext(ctx) == nil
 }
 
-// checkNodes connects to nodes, all at the same time.
-func (c *Checker) checkNodes(ctx context.Context, spec *fsm.ClusterSpec, nodes []driver.Member) (found []Finding) {
+// checkNodes connects to nodes, all at the same time. good are the nodes without a finding.
+func (c *Checker) checkNodes(
+	ctx context.Context, spec *fsm.ClusterSpec, nodes []driver.Member,
+) (found []Finding, good []driver.Member) {
 	nodes = slices.DeleteFunc(nodes, func(m driver.Member) bool { return m.Problem != "" || m.State == fsm.NodeDown })
 	slices.SortFunc(nodes, func(a, b driver.Member) int { return cmp.Compare(a.Name, b.Name) })
-	nodes = nodes[:min(len(nodes), maxCheckedNodes)]
+	unchecked := nodes[min(len(nodes), maxCheckedNodes):]
+	nodes = nodes[:len(nodes)-len(unchecked)]
 	results := make([]Finding, len(nodes))
 	var wg sync.WaitGroup
 	for i, n := range nodes {
@@ -181,10 +195,12 @@ func (c *Checker) checkNodes(ctx context.Context, spec *fsm.ClusterSpec, nodes [
 		if f.Text != "" {
 			f.Field, f.Text = "addresses", fmt.Sprintf("node %q at %s: %s", nodes[i].Name, nodes[i].Address, f.Text)
 			found = append(found, f)
+		} else {
+			good = append(good, nodes[i])
 		}
 	}
 	if len(found) == 0 {
-		return c.checkSharing(ctx, spec, nodes)
+		found = c.checkSharing(ctx, spec, nodes)
 	}
-	return found
+	return found, append(good, unchecked...)
 }

@@ -61,13 +61,15 @@ export function form({ fields = [], action, kind = 'primary', row, check, submit
 // explain puts each of an error's parts next to its field, and the rest on top.
 function explain(error, inputs, top, kind = 'bad') {
   const rest = []
+  const shown = inputs.filter(i => !i.row.hidden), texts = new Map()
   let first = null
   for (const e of error.errors || []) {
-    const i = inputs.find(i => !i.row.hidden && i.at.some(place => e.location === place || e.location.startsWith(place + '.')))
-    if (i) i.wrong(e.message)
+    const i = shown.find(i => i.at.includes(e.location)) || shown.find(i => i.at.some(place => e.location.startsWith(place + '.')))
+    if (i) texts.set(i, [...texts.get(i) || [], e.message])
     else rest.push(e)
     first ||= i
   }
+  for (const [i, messages] of texts) i.wrong(messages.map(sentence).join(' '))
   if (rest.length || !first || kind === 'warn') replace(top, problem({ message: error.message, errors: rest }, kind))
   first?.input.focus()
 }

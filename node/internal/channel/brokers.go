@@ -39,9 +39,17 @@ func (c *Commander) DialChannel(
 	if why != "" {
 		return nil, login, errors.New(why)
 	}
-	if c.isolatesClients(cluster, key.address) { // the broker would look empty, and copies would reach no device
-		return nil, login, errors.New("the listener's mountpoint has a placeholder, so the channel cannot see the devices' topics")
+	if c.isolatesClients(c.ctx, &c.mountpoints, cluster, key.address) {
+		return nil, login, ErrIsolated
 	}
+	return c.dialBroker(ctx, key, fmt.Sprint(c.mqtt.last.Add(1)))
+}
+
+// ErrIsolated says that a broker would look empty to the channel, and that its messages would reach no device.
+var ErrIsolated = errors.New("the listener's mountpoint has a placeholder, so the channel cannot see the devices' topics")
+
+// dialBroker connects to a broker. suffix ends the client identifier in the CONNECT.
+func (c *Commander) dialBroker(ctx context.Context, key mqttKey, suffix string) (_ net.Conn, login mqtt.Connect, _ error) {
 	credential, err := driver.ReadCredential(key.credential)
 	if err != nil {
 		return nil, login, fmt.Errorf("read credential: %w", err)
@@ -56,7 +64,7 @@ func (c *Commander) DialChannel(
 		return nil, login, fmt.Errorf("dial channel: %w", err)
 	}
 	return conn, mqtt.Connect{
-		ClientID:    fmt.Appendf(nil, "turnout-%.8s-%d", c.o.Gateway(), c.mqtt.last.Add(1)),
+		ClientID:    fmt.Appendf(nil, "turnout-%.8s-%s", c.o.Gateway(), suffix),
 		HasUsername: credential.Key != "", Username: []byte(credential.Key),
 		HasPassword: credential.Key != "", Password: []byte(credential.Secret),
 	}, nil

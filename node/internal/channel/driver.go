@@ -17,6 +17,8 @@ const (
 	// ownNodeWait limits connecting to the API of the device's node. A firewall may admit only the configured URLs.
 	ownNodeWait = time.Second
 	avoidTime   = 30 * time.Second
+
+	detailNoPublisher = "this gateway cannot publish through this kind of channel"
 )
 
 // publishByDriver publishes through the driver that the channel names. A static cluster may use EMQX, for example.
@@ -24,11 +26,10 @@ const (
 // The node of a connected device comes first. It can deliver even if the cluster has split and discovery has not
 // noticed yet.
 func (c *Commander) publishByDriver(ctx context.Context, t Target, m driver.Message) driver.Result {
-	spec, channel, own := c.http.SpecOf(t.Cluster), t.Cluster.Spec.Channel, c.findOwnURL(t)
-	if channel.URL != "" { // another server, which must not get the management credential
-		spec.ManagementURLs, spec.ManagementCA, spec.Credential, own = []string{channel.URL}, channel.CA, "", ""
+	spec, own := c.makePublisherSpec(t.Cluster), ""
+	if t.Cluster.Spec.Channel.URL == "" {
+		own = c.findOwnURL(t)
 	}
-	spec.Driver, spec.Credential = channel.Kind, cmp.Or(channel.Credential, spec.Credential)
 	if _, err := driver.ReadCredential(spec.Credential); err != nil {
 		return driver.Reject("the channel's credential is not usable: " + err.Error())
 	}
@@ -51,10 +52,20 @@ func (c *Commander) publishByDriver(ctx context.Context, t Target, m driver.Mess
 	return r
 }
 
+// makePublisherSpec returns a spec that has the channel's URL and credential as its management settings.
+func (c *Commander) makePublisherSpec(cluster *fsm.Cluster) fsm.ClusterSpec {
+	spec, channel := c.http.SpecOf(cluster), cluster.Spec.Channel
+	if channel.URL != "" { // another server, which must not get the management credential
+		spec.ManagementURLs, spec.ManagementCA, spec.Credential = []string{channel.URL}, channel.CA, ""
+	}
+	spec.Driver, spec.Credential = channel.Kind, cmp.Or(channel.Credential, spec.Credential)
+	return spec
+}
+
 func (c *Commander) publishWithSpec(ctx context.Context, s fsm.ClusterSpec, t Target, m driver.Message) driver.Result {
 	publisher, ok := c.drivers.NewDriver(s, c.http).(driver.Publisher)
 	if !ok {
-		return driver.Reject("this gateway cannot publish through this kind of channel")
+		return driver.Reject(detailNoPublisher)
 	}
 	var mountpoint string
 	var missing bool

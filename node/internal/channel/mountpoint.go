@@ -75,12 +75,12 @@ func listMountpoints(byPort map[string]string, address string) []string {
 func hasPlaceholder(mountpoint string) bool { return strings.Contains(mountpoint, "${") }
 
 // isolatesClients reports whether the broker is known to give a client of the address topics of its own.
-func (c *Commander) isolatesClients(cluster *fsm.Cluster, address string) bool {
+func (c *Commander) isolatesClients(ctx context.Context, cache *mountpoints, cluster *fsm.Cluster, address string) bool {
 	api, ok := c.drivers.NewDriver(c.http.SpecOf(cluster), c.http).(driver.MountpointReader)
 	if !ok || len(cluster.Spec.ManagementURLs) == 0 {
 		return false
 	}
-	templates := listMountpoints(c.mountpoints.readListeners(c.ctx, api, cluster.ID, c.o.Now()), address)
+	templates := listMountpoints(cache.readListeners(ctx, api, cluster.ID, c.o.Now()), address)
 	return len(templates) == 1 && hasPlaceholder(templates[0])
 }
 

@@ -253,7 +253,7 @@ func (p *mqttPool) close() {
 // mqttRefusal puts a refusing CONNACK into words; credentials tells that of a wrong user or password.
 func mqttRefusal(credentials bool) driver.Result {
 	if credentials {
-		return driver.Reject("channel credentials refused")
+		return driver.Reject(driver.CredentialsRefused)
 	}
 	return driver.Reject("channel unreachable: the broker refuses the connection")
 }

@@ -33,6 +33,9 @@ type Result struct {
 	Detail  string
 }
 
+// CredentialsRefused is the detail of a message that was rejected because of the channel's credential.
+const CredentialsRefused = "channel credentials refused"
+
 // Reject returns the result for a message that was certainly not taken.
 func Reject(detail string) Result { return Result{Outcome: Rejected, Detail: detail} }
 

@@ -80,7 +80,7 @@ func publishResult(a driver.Response) driver.Result {
 	case a.Status >= 200 && a.Status < 300:
 		return driver.Result{Outcome: driver.Unknown, Detail: "the channel's answer is not understood"}
 	case a.Status == http.StatusUnauthorized || a.Status == http.StatusForbidden:
-		return driver.Reject("channel credentials refused")
+		return driver.Reject(driver.CredentialsRefused)
 	case a.Status == http.StatusRequestTimeout || a.Status >= 500:
 		return driver.Result{Outcome: driver.Unknown, Detail: "the broker could not say whether it was delivered"}
 	case a.Status >= 300 && a.Status < 400:

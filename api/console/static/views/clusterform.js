@@ -13,16 +13,19 @@ export function askCluster(old, others, done) {
   const service = was.channel?.kind === 'http' ? [{ value: 'http', label: 'over your service' }] : []
   const credential = service.length ? undefined : was.channel?.credential
   const byURL = v => (old ? was : v).driver !== 'static', tls = v => v.tls !== ''
+  const chosenChannel = v => byURL(v) ? v.channel : v.listed_channel
   let recognised = '' // the driver that the last check found
   // What the dialog does not ask for stays as it is. An empty field means the default.
   const spec = v => {
     const driver = old ? was.driver : v.driver || recognised
-    const chosen = byURL(v) ? v.channel : v.listed_channel
+    const chosen = chosenChannel(v)
     const kind = chosen === 'emqx' && driver !== 'emqx' && !was.channel?.url ? 'mqtt' : chosen
+    const channel = kind === (was.channel?.kind || '') && old ? was.channel : kind ? { ...was.channel, url: undefined, kind } : undefined
     return {
       ...old ? was : { driver: driver || undefined },
       ...byURL(v) ? { management_urls: v.management_urls.split(/\s+/), credential: v.credential || undefined, management_ca: v.management_ca || undefined } : { addresses: addresses(v.addresses) },
-      channel: kind === (was.channel?.kind || '') && old ? was.channel : kind ? { ...was.channel, url: undefined, credential, kind } : undefined,
+      channel: kind ? { ...channel, credential: kind === 'http' ? channel.credential : v.channel_credential || undefined,
+        reply_credential: v.reply_credential || undefined } : channel,
       tls: tls(v) ? { server_name: v.server_name || undefined, ca: v.ca || undefined, insecure: v.tls === 'any' || undefined,
         cert: v.cert || undefined, key: v.key || undefined, hand_over: v.hand_over || undefined } : undefined,
       ...old ? Object.fromEntries(numbers.map(({ name }) => [name, v[name] === '' ? undefined : v[name]])) : {},
@@ -47,6 +50,11 @@ export function askCluster(old, others, done) {
       { name: 'addresses', label: 'Addresses of the nodes', type: 'textarea', rows: 3, value: Object.entries(was.addresses || {}).map(pair => pair.join('=')).join('\n'), when: v => !byURL(v), required: true, hint: 'One a line: w1=10.0.0.1:1883' },
       { name: 'channel', label: 'Commands to devices', type: 'select', at: 'body.channel', options: [{ value: '', label: 'none' }, { value: 'emqx', label: 'over the API of EMQX 5 or 6, or else MQTT' }, { value: 'mqtt', label: 'over MQTT' }, ...service], value: was.channel?.kind || '', when: byURL },
       { name: 'listed_channel', label: 'Commands to devices', type: 'select', at: 'body.channel', options: [{ value: '', label: 'none' }, { value: 'mqtt', label: 'over MQTT' }, ...service], value: was.driver === 'static' ? was.channel?.kind || '' : '', when: v => !byURL(v) },
+      { name: 'channel_credential', label: 'Where the gateways find the credential for commands', at: 'body.channel.credential', value: credential,
+        placeholder: 'file:/etc/turnout/channel.key', when: v => !['', 'http'].includes(chosenChannel(v)),
+        hint: 'user:password for MQTT, key:secret for the API. Empty: no login, or the API key' },
+      { name: 'reply_credential', label: 'Where they find the MQTT login for replies and retained messages', at: 'body.channel.reply_credential',
+        value: was.channel?.reply_credential, when: v => chosenChannel(v) !== '', hint: 'Empty: that of commands over MQTT, or else no login' },
       { name: 'sharing', label: 'Messages and sessions', type: 'select', value: was.sharing || '', options: [
         { value: '', label: 'shared if a management API lists the nodes' },
         { value: 'shared', label: 'shared by all nodes' }, { value: 'separate', label: 'separate on each node' }] },
