@@ -56,6 +56,8 @@ type Options struct {
 	Certificates Certificates
 	// Applications may be nil: then none are listed.
 	Applications Applications
+	// Assessor may be nil: then changes have no findings, and those that have no other dry run refuse one.
+	Assessor Assessor
 	// ClusterChecker may be nil: then a check finds nothing that the tables do not refuse.
 	ClusterChecker ClusterChecker
 	// Adopter may be nil: then no cluster can be adopted.

@@ -60,7 +60,7 @@ func (a *API) getApplication(ctx context.Context, in *ApplicationPath) (*answer[
 
 type removeApplicationInput struct {
 	ApplicationPath
-	WriteParams
+	ChangeParams
 }
 
 func (a *API) removeApplication(ctx context.Context, in *removeApplicationInput) (*answer[client.WriteResult], error) {
@@ -73,10 +73,16 @@ func (a *API) removeApplication(ctx context.Context, in *removeApplicationInput)
 	}
 	id := fsm.ApplicationID{Listener: found.Body.Listener, User: found.Body.User, ClientID: found.Body.ClientID}
 	out := list(found.Index, client.WriteResult{Index: found.Index})
+	if in.DryRun { // nothing waits for an application without a record
+		infoFrom(ctx).outcome, out.Body = "dry_run", client.WriteResult{Assessment: &client.Assessment{Findings: []client.Finding{}}}
+	}
 	if found.Body.Persistent {
-		if out, err = a.write(ctx, &fsm.RemoveApplication{ID: id}, in.WriteParams, 0, false); err != nil {
+		if out, err = a.change(ctx, &fsm.RemoveApplication{ID: id}, in.ChangeParams, 0, false); err != nil {
 			return nil, err
 		}
+	}
+	if in.DryRun {
+		return out, nil
 	}
 	confirming, ok := a.opts.Applications.(confirmingApplications)
 	if !ok {

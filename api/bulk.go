@@ -63,6 +63,7 @@ func (a *API) registerBulk() {
 type importInput struct {
 	WriteParams
 	DryRun       bool   `query:"dry_run" doc:"true: change nothing, and count what the import would do"`
+	Force        bool   `query:"force" doc:"Has no effect, because no finding blocks an import"`
 	Encoding     string `query:"encoding" doc:"Encoding of a CSV list, such as windows-1252; found by itself where it is certain"`
 	Separator    string `query:"separator" doc:"Separator of a CSV list; found by itself"`
 	KeyColumn    string `query:"key_column" doc:"Column with the device keys; unknown columns are then ignored"`
@@ -123,6 +124,8 @@ type importer struct {
 	leftOut lineSet // by the check
 	created int     // records that the check found to be new
 
+	streamed *listAssessment // only with stream, which has no check
+
 	line    int // number of the line read last
 	changes []fsm.DeviceChange
 	numbers []int // line of each change
@@ -139,7 +142,10 @@ type lineSource func(lineVisitor) *problem
 func (im *importer) importBody(ctx context.Context, body io.Reader) *problem {
 	if im.stream && !im.dry {
 		setReadDeadline(im.writer, deadline(bodyTimeout))
-		return im.writeLines(ctx, func(visit lineVisitor) *problem { return im.scanLines(body, visit) })
+		im.streamed = new(im.api.beginList(false))
+		p := im.writeLines(ctx, func(visit lineVisitor) *problem { return im.scanLines(body, visit) })
+		im.result.Assessment = im.streamed.finishList(ctx)
+		return p
 	}
 	stored, p := im.api.spoolBody(im.writer, body)
 	if p != nil {
@@ -157,7 +163,7 @@ func (im *importer) importBody(ctx context.Context, body io.Reader) *problem {
 			return p
 		}
 	}
-	if p := im.checkList(lines); p != nil || im.dry {
+	if p := im.checkList(ctx, lines); p != nil || im.dry {
 		return p
 	}
 	return im.writeLines(ctx, lines)
@@ -241,6 +247,9 @@ func (im *importer) flush(ctx context.Context, through int, propose proposal) *p
 		setReadDeadline(im.writer, time.Time{})
 		ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 		defer cancel()
+		if im.streamed != nil {
+			im.streamed.addChanges(im.api.tables.NewDraft(), im.changes)
+		}
 		write := im.put
 		if im.remove {
 			write = im.delete

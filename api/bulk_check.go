@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -37,6 +38,7 @@ type listCheck struct {
 	draft    *fsm.Draft            // the records of those keys after the lines so far
 	keys     devicelist.Repeats
 	warnings *listWarnings
+	assessed listAssessment
 
 	effect                        client.ImportEffect
 	missing, rejected, duplicates int
@@ -46,7 +48,7 @@ type listCheck struct {
 }
 
 // checkList finds what a list would do, and refuses it if a line is wrong. Dry runs and real runs share this verdict.
-func (im *importer) checkList(lines lineSource) *problem {
+func (im *importer) checkList(ctx context.Context, lines lineSource) *problem {
 	c, p := im.checkLines(lines, func(string) bool { return false })
 	if p == nil && c.keys.Count() > 0 { // a line may depend on an earlier line of its key
 		c, p = im.checkLines(lines, c.keys.Filter())
@@ -71,6 +73,7 @@ func (im *importer) checkList(lines lineSource) *problem {
 	}
 	if total == 0 || im.skipRejected {
 		im.leftOut, im.created, r.Duplicates = c.leftOut, c.effect.New, c.duplicates
+		r.Assessment = c.assessed.finishList(ctx)
 		return nil
 	}
 	r.Line = r.Problems[0].Line
@@ -83,7 +86,7 @@ func (im *importer) checkList(lines lineSource) *problem {
 // checkLines makes one pass over a list.
 func (im *importer) checkLines(lines lineSource, repeated func(string) bool) (*listCheck, *problem) {
 	c := &listCheck{tables: im.api.tables, remove: im.remove, repeated: repeated, draft: im.api.tables.NewDraft()}
-	c.warnings = im.api.newListWarnings()
+	c.warnings, c.assessed = im.api.newListWarnings(), im.api.beginList(im.dry)
 	return c, lines(func(line int, text []byte) *problem {
 		change, p := parseLine(text)
 		if p == nil {
@@ -118,6 +121,11 @@ func (c *listCheck) countChange(line int, change *fsm.DeviceChange) *problem {
 	}
 	if again && !c.remove {
 		c.duplicates++
+	}
+	if c.remove {
+		c.assessed.addRecord(change.Key, nil, repeated)
+	} else if effect != fsm.EffectNone {
+		c.assessed.addRecord(change.Key, &device, repeated)
 	}
 	switch {
 	case c.remove && again:

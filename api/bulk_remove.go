@@ -14,6 +14,7 @@ import (
 type removeInput struct {
 	WriteParams
 	DryRun bool `query:"dry_run" doc:"true: delete nothing, and count what would be deleted"`
+	Force  bool `query:"force" doc:"Has no effect, because no finding blocks a removal"`
 	rawRequest
 }
 

@@ -43,7 +43,7 @@ func (a *API) getCluster(_ context.Context, in *ClusterPath) (*answer[client.Clu
 type putClusterInput struct {
 	ClusterPath
 	CreateParams
-	WriteParams
+	ChangeParams
 	RevisionParams
 	Body client.ClusterSpec
 }
@@ -61,7 +61,7 @@ func (a *API) putCluster(ctx context.Context, in *putClusterInput) (*answer[clie
 		command: func(topo *fsm.Topology, ifVersion *uint64) fsm.Command {
 			return &fsm.PutCluster{Name: name, Spec: mergeSpec(topo, name, in.Body, revision), IfVersion: ifVersion}
 		},
-	}, in.WriteParams, want)
+	}, in.ChangeParams, want)
 	if err == nil {
 		out.Body.Warning = warning
 	}
@@ -79,8 +79,7 @@ func clusterVersion(topo *fsm.Topology, name fsm.ClusterName) uint64 {
 type deleteClusterInput struct {
 	ClusterPath
 	MatchParams
-	WriteParams
-	Force bool `query:"force" doc:"Also if sessions wait there to be carried. Their messages are lost"`
+	ChangeParams
 }
 
 func (a *API) deleteCluster(ctx context.Context, in *deleteClusterInput) (*answer[client.WriteResult], error) {
@@ -90,7 +89,14 @@ func (a *API) deleteCluster(ctx context.Context, in *deleteClusterInput) (*answe
 	}
 	name := fsm.ClusterName(in.Cluster)
 	before := clusterVersion(a.tables.Topology(), name)
-	return a.write(ctx, &fsm.RemoveCluster{Name: name, IfVersion: want, Force: in.Force}, in.WriteParams, before, want != nil)
+	return a.change(ctx, a.newRemoval(name, want, in.Force), in.ChangeParams, before, want != nil)
+}
+
+// newRemoval leaves force out where gateways would not understand it. No sessions are carried there.
+func (a *API) newRemoval(name fsm.ClusterName, want *uint64, force bool) *fsm.RemoveCluster {
+	return &fsm.RemoveCluster{
+		Name: name, IfVersion: want, Force: force && a.tables.Topology().Features.Allowed() >= fsm.FeaturesFourth,
+	}
 }
 
 // cluster finds a cluster that a path names.

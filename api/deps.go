@@ -138,6 +138,14 @@ type Moves interface {
 	MissingDevices(ctx context.Context, id uint64, limit int) (missing []client.MissingDevice, more bool, err error)
 }
 
+// AssessedMoves are Moves that also say what a move costs.
+type AssessedMoves interface {
+	// StartAssessedMove is StartMove with the assessment.
+	StartAssessedMove(ctx context.Context, spec client.MoveSpec, by *fsm.Author) (client.MoveResult, error)
+	// AssessMoveChange fails with an *fsm.Error where the tables would refuse the change.
+	AssessMoveChange(ctx context.Context, c *fsm.ChangeMove, dryRun bool) (*client.Assessment, error)
+}
+
 // Alarms asks all gateways for their alarms.
 type Alarms interface {
 	// ListAlarms returns within seconds, whatever they do.

@@ -123,20 +123,20 @@ func (a *API) getDevice(_ context.Context, in *DevicePath) (*answer[client.Devic
 type putDeviceInput struct {
 	DevicePath
 	CreateParams
-	WriteParams
+	ChangeParams
 	Body client.DevicePut
 }
 
 func (a *API) putDevice(ctx context.Context, in *putDeviceInput) (*answer[client.WriteResult], error) {
 	cluster, pin := fsm.ClusterName(in.Body.Cluster), fsm.NodeName(in.Body.Pin)
 	change := fsm.DeviceChange{Cluster: &cluster, Pin: &pin, PinStrict: &in.Body.PinStrict, Blocked: &in.Body.Blocked}
-	return a.changeDevice(ctx, &in.DevicePath, &in.CreateParams, in.WriteParams, change, in.Body.Close)
+	return a.changeDevice(ctx, &in.DevicePath, &in.CreateParams, in.ChangeParams, change, in.Body.Close)
 }
 
 type patchDeviceInput struct {
 	DevicePath
 	CreateParams
-	WriteParams
+	ChangeParams
 	Body client.DevicePatch
 }
 
@@ -145,12 +145,12 @@ func (a *API) patchDevice(ctx context.Context, in *patchDeviceInput) (*answer[cl
 	if b.Cluster == nil && b.Pin == nil && b.PinStrict == nil && b.Blocked == nil && b.Close == nil {
 		return nil, unprocessable("body", "must have at least one field to change")
 	}
-	return a.changeDevice(ctx, &in.DevicePath, &in.CreateParams, in.WriteParams, fsm.DeviceChange{
+	return a.changeDevice(ctx, &in.DevicePath, &in.CreateParams, in.ChangeParams, fsm.DeviceChange{
 		Cluster: (*fsm.ClusterName)(b.Cluster), Pin: (*fsm.NodeName)(b.Pin), PinStrict: b.PinStrict, Blocked: b.Blocked,
 	}, b.Close)
 }
 
-func (a *API) changeDevice(ctx context.Context, path *DevicePath, cond *CreateParams, wp WriteParams, change fsm.DeviceChange, order *client.CloseOrder) (*answer[client.WriteResult], error) {
+func (a *API) changeDevice(ctx context.Context, path *DevicePath, cond *CreateParams, wp ChangeParams, change fsm.DeviceChange, order *client.CloseOrder) (*answer[client.WriteResult], error) {
 	key, p := path.key()
 	if p != nil {
 		return nil, p
@@ -165,7 +165,7 @@ func (a *API) changeDevice(ctx context.Context, path *DevicePath, cond *CreatePa
 		return nil, p
 	}
 	old, _ := a.tables.Device(key)
-	return a.write(ctx, cmd, wp, old.Version, want != nil)
+	return a.change(ctx, cmd, wp, old.Version, want != nil)
 }
 
 // closeOrder reads an order to close sessions; nil stays nil.
@@ -183,7 +183,7 @@ func closeOrder(o *client.CloseOrder) (*fsm.CloseOrder, *problem) {
 type deleteDeviceInput struct {
 	DevicePath
 	MatchParams
-	WriteParams
+	ChangeParams
 }
 
 func (a *API) deleteDevice(ctx context.Context, in *deleteDeviceInput) (*answer[client.WriteResult], error) {
@@ -196,7 +196,7 @@ func (a *API) deleteDevice(ctx context.Context, in *deleteDeviceInput) (*answer[
 		return nil, p
 	}
 	old, _ := a.tables.Device(key)
-	return a.write(ctx, &fsm.RemoveDevices{Keys: []fsm.DeviceKey{key}, IfVersion: want}, in.WriteParams, old.Version, want != nil)
+	return a.change(ctx, &fsm.RemoveDevices{Keys: []fsm.DeviceKey{key}, IfVersion: want}, in.ChangeParams, old.Version, want != nil)
 }
 
 func deviceJSON(topo *fsm.Topology, d fsm.Device) client.Device {

@@ -102,6 +102,15 @@ func (a *API) applyFleet(ctx context.Context, in *applyFleetInput) (*answer[clie
 		return nil, p
 	}
 	out := plan.result
+	if a.opts.Assessor != nil {
+		var err error
+		if out.Assessment, err = a.assess(ctx, plan.listCommands(), in.DryRun, in.Force); err != nil {
+			return nil, err
+		}
+		if !in.DryRun {
+			out.Assessment = omitEmpty(out.Assessment)
+		}
+	}
 	if in.DryRun {
 		infoFrom(ctx).outcome = "dry_run"
 		if rules := plan.stage.Topology().Rules; rules != plan.before.Rules && a.opts.Rules != nil {
@@ -111,7 +120,7 @@ func (a *API) applyFleet(ctx context.Context, in *applyFleetInput) (*answer[clie
 			}
 			out.Devices = &forecast
 		}
-	} else if out.Index, p = a.commitSteps(context.WithoutCancel(ctx), plan.before, plan.steps); p != nil {
+	} else if out.Index, p = a.commitSteps(context.WithoutCancel(ctx), plan); p != nil {
 		return nil, p
 	}
 	if wait > 0 && out.Index > 0 {
@@ -120,15 +129,16 @@ func (a *API) applyFleet(ctx context.Context, in *applyFleetInput) (*answer[clie
 	return list(max(out.Index, plan.before.Index), out), nil
 }
 
-// commitSteps proposes the steps of a plan. Each is refused if somebody else has changed its record since before.
-func (a *API) commitSteps(ctx context.Context, before *fsm.Topology, steps []fleetStep) (index uint64, _ *problem) {
+// commitSteps proposes the steps of a plan. Each is refused if somebody else has changed its record since the plan.
+func (a *API) commitSteps(ctx context.Context, plan *fleetPlan) (index uint64, _ *problem) {
+	before, steps := plan.before, plan.steps
 	settingsVersion := before.Settings.Version
 	for i, step := range steps {
 		switch c := step.command.(type) {
 		case *fsm.PutCluster:
 			c.IfVersion = new(clusterVersion(before, c.Name))
 		case *fsm.RemoveCluster:
-			c.IfVersion = new(clusterVersion(before, c.Name))
+			c.IfVersion, c.Force = new(clusterVersion(before, c.Name)), c.Force && plan.in.Force
 		case *fsm.ReplaceRules:
 			c.IfVersion = new(before.Rules.ListVersion())
 		case *fsm.PutSettings:

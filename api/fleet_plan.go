@@ -214,11 +214,21 @@ func (f *fleetPlan) addRemovals() {
 		switch _, listed := f.in.Body.Clusters[string(c.Name)]; {
 		case listed || f.in.Body.Clusters == nil:
 		case f.in.Prune:
-			f.steps = append(f.steps, fleetStep{place: "clusters." + string(c.Name), command: &fsm.RemoveCluster{Name: c.Name}})
+			// The assessment says more about waiting sessions than the refusal of the tables, so the rehearsal passes it.
+			removal := f.api.newRemoval(c.Name, nil, f.in.Force || f.api.opts.Assessor != nil)
+			f.steps = append(f.steps, fleetStep{place: "clusters." + string(c.Name), command: removal})
 		default:
 			f.result.Kept = append(f.result.Kept, "cluster "+string(c.Name))
 		}
 	}
+}
+
+func (f *fleetPlan) listCommands() []fsm.Command {
+	commands := make([]fsm.Command, len(f.steps))
+	for i, step := range f.steps {
+		commands[i] = step.command
+	}
+	return commands
 }
 
 // rehearseSteps always takes the first step that the tables accept: one may depend on a later one, as a cluster does

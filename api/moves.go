@@ -116,28 +116,33 @@ func (a *API) beginMove(ctx context.Context, spec client.MoveSpec, in MoveParams
 		if err != nil {
 			return nil, err
 		}
-		return list(index, client.MoveResult{Plan: &plan}), nil
+		return list(index, client.MoveResult{WriteResult: client.WriteResult{Assessment: plan.Assessment}, Plan: &plan}), nil
 	}
-	m, res, err := a.opts.Moves.StartMove(ctx, spec, a.author(ctx))
-	if err == nil {
-		err = res.Err()
-	}
+	res, err := a.startAssessedMove(ctx, spec)
 	if err != nil {
 		return nil, err
 	}
-	infoFrom(ctx).index, infoFrom(ctx).after = res.Index, m.Version
-	out := record(res.Index, m.Version, client.MoveResult{WriteResult: client.WriteResult{Index: res.Index, Version: m.Version}, Move: &m})
-	if wait > 0 {
-		out.Body.Lagging = a.lagging(ctx, res.Index, wait)
+	infoFrom(ctx).index, infoFrom(ctx).after = res.Index, res.Version
+	if res.Assessment = omitEmpty(res.Assessment); wait > 0 {
+		res.Lagging = a.lagging(ctx, res.Index, wait)
 	}
-	return out, nil
+	return record(res.Index, res.Version, res), nil
+}
+
+func (a *API) startAssessedMove(ctx context.Context, spec client.MoveSpec) (client.MoveResult, error) {
+	if moves, ok := a.opts.Moves.(AssessedMoves); ok {
+		return moves.StartAssessedMove(ctx, spec, a.author(ctx))
+	}
+	m, res, err := a.opts.Moves.StartMove(ctx, spec, a.author(ctx))
+	return client.MoveResult{WriteResult: client.WriteResult{Index: res.Index, Version: m.Version}, Move: &m}, cmp.Or(err, res.Err())
 }
 
 type changeMoveInput struct {
 	MovePath
 	MatchParams
 	WriteParams
-	Force bool `query:"force" doc:"For resume and revert: do not wait for the subscriptions of persistent applications"`
+	DryRun bool `query:"dry_run" doc:"true: change nothing, and return the assessment"`
+	Force  bool `query:"force" doc:"For resume and revert: do not wait for the subscriptions of persistent applications"`
 }
 
 func (a *API) changeMove(ctx context.Context, in *changeMoveInput, action fsm.MoveAction) (*answer[client.WriteResult], error) {
@@ -163,7 +168,15 @@ func (a *API) changeMove(ctx context.Context, in *changeMoveInput, action fsm.Mo
 	if cmd.Force = in.Force; in.Force && action != fsm.MoveResume && action != fsm.MoveRevert {
 		return nil, unprocessable("query.force", "applies only to resume and revert")
 	}
-	return a.write(ctx, cmd, in.WriteParams, m.Version, want != nil)
+	var found *client.Assessment
+	err := errNoAssessor()
+	if moves, ok := a.opts.Moves.(AssessedMoves); ok {
+		found, err = moves.AssessMoveChange(ctx, cmd, in.DryRun)
+	}
+	if err != nil && in.DryRun { // otherwise the leader words the refusal
+		return nil, refusal(err, want != nil)
+	}
+	return a.writeAssessed(ctx, cmd, found, ChangeParams{in.WriteParams, in.DryRun, in.Force}, m.Version, want != nil)
 }
 
 // refuseRevertAfterRestore refuses a revert that would return nobody because of a restore, and names the way out.

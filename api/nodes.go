@@ -19,6 +19,7 @@ func (a *API) registerNodes() {
 	register(a, RoleRead, read("list-nodes", "/v1/clusters/{cluster}/nodes", "List the members of a broker cluster"), a.listNodes)
 	register(a, RoleRead, read("list-all-nodes", "/v1/nodes", "List the members of all broker clusters"), a.listAllNodes)
 	register(a, RoleRead, read("get-node", path, "Get a member of a broker cluster"), a.getNode)
+	a.registerStopChecks()
 	register(a, RoleOperate, op("patch-node", http.MethodPatch, path, "Start, change or end the drain of a node"), a.patchNode)
 	register(a, RoleAdmin, op("delete-node", http.MethodDelete, path, "Remove a node; its devices move to other nodes when they reconnect"), a.deleteNode)
 }
@@ -70,7 +71,7 @@ func (a *API) getNode(_ context.Context, in *NodePath) (*answer[client.Node], er
 type patchNodeInput struct {
 	NodePath
 	MatchParams
-	WriteParams
+	ChangeParams
 	Body client.NodePatch
 }
 
@@ -96,7 +97,7 @@ func (a *API) patchNode(ctx context.Context, in *patchNodeInput) (*answer[client
 	} else if want == nil {
 		cmd.IfVersion = &n.Version // the drain must not end or begin meanwhile
 	}
-	out, err := a.write(ctx, cmd, in.WriteParams, n.Version, want != nil)
+	out, err := a.change(ctx, cmd, in.ChangeParams, n.Version, want != nil)
 	if err == nil && cmd.Draining {
 		out.Body.Warning = warnOfStopping(c)
 	}
@@ -106,7 +107,7 @@ func (a *API) patchNode(ctx context.Context, in *patchNodeInput) (*answer[client
 type deleteNodeInput struct {
 	NodePath
 	MatchParams
-	WriteParams
+	ChangeParams
 }
 
 func (a *API) deleteNode(ctx context.Context, in *deleteNodeInput) (*answer[client.WriteResult], error) {
@@ -129,7 +130,7 @@ func (a *API) deleteNode(ctx context.Context, in *deleteNodeInput) (*answer[clie
 	if _, listed := c.Spec.Addresses[n.Name]; listed && c.Spec.Driver == fsm.DriverStatic {
 		return nil, refusal(fsm.NewError(fsm.CodeInUse, "node", "the node is in the list of the cluster; turnout cluster set --remove-node removes it"), false)
 	}
-	out, err := a.write(ctx, cmd, in.WriteParams, n.Version, want != nil)
+	out, err := a.change(ctx, cmd, in.ChangeParams, n.Version, want != nil)
 	if err == nil {
 		out.Body.Version, out.ETag = 0, "" // the version is the list's; the node has none any more
 	}

@@ -83,7 +83,7 @@ type mergedWrite struct {
 
 // writeMerged guards the command by the version that it was made from, so it never writes outdated values back. want is
 // the version that the client expects. Without one, a lost race is retried.
-func (a *API) writeMerged(ctx context.Context, m mergedWrite, p WriteParams, want *uint64) (*answer[client.WriteResult], error) {
+func (a *API) writeMerged(ctx context.Context, m mergedWrite, p ChangeParams, want *uint64) (*answer[client.WriteResult], error) {
 	bounded, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	if want != nil && *want > m.version(a.tables.Topology()) { // the client may have read it from another gateway
@@ -95,10 +95,10 @@ func (a *API) writeMerged(ctx context.Context, m mergedWrite, p WriteParams, wan
 		topo := a.tables.Topology()
 		version := m.version(topo)
 		if want != nil {
-			return a.write(ctx, m.command(topo, want), p, version, true)
+			return a.change(ctx, m.command(topo, want), p, version, true)
 		}
 		// A proposal returns a refusal once this gateway has applied it, so the next round sees the newer record.
-		res, err := a.write(ctx, m.command(topo, &version), p, version, false)
+		res, err := a.change(ctx, m.command(topo, &version), p, version, false)
 		if err == nil || refusal(err, false).Code != client.CodeConflict || a.tables.Topology() == topo {
 			return res, err
 		}

@@ -49,7 +49,7 @@ func (a *API) getRule(_ context.Context, in *RulePath) (*answer[client.Rule], er
 
 // ForceParam stores rules of which some could never apply.
 type ForceParam struct {
-	Force bool `query:"force" doc:"true: store the rules although one of them could never apply or hardly means what it says"`
+	Force bool `query:"force" doc:"true: store the rules although one of them could never apply or hardly means what it says, or a finding blocks the change"`
 }
 
 type putRuleInput struct {
@@ -57,6 +57,7 @@ type putRuleInput struct {
 	CreateParams
 	WriteParams
 	ForceParam
+	DryRun   bool   `query:"dry_run" doc:"true: change nothing, and return the assessment"`
 	Before   string `query:"before" doc:"Name of the rule in front of which this one goes"`
 	After    string `query:"after" doc:"Name of the rule behind which this one goes"`
 	Position uint32 `query:"position" minimum:"1" doc:"Place in the list, from 1; without a place, the rule stays where it is, and a new one goes to the end"`
@@ -86,13 +87,13 @@ func (a *API) putRule(ctx context.Context, in *putRuleInput) (*answer[client.Wri
 	if i := old.Find(cmd.Rule.Name); i >= 0 {
 		before = old.Items[i].Version
 	}
-	return a.write(ctx, cmd, in.WriteParams, before, want != nil)
+	return a.change(ctx, cmd, ChangeParams{in.WriteParams, in.DryRun, in.Force}, before, want != nil)
 }
 
 type deleteRuleInput struct {
 	RulePath
 	MatchParams
-	WriteParams
+	ChangeParams
 }
 
 func (a *API) deleteRule(ctx context.Context, in *deleteRuleInput) (*answer[client.WriteResult], error) {
@@ -105,7 +106,7 @@ func (a *API) deleteRule(ctx context.Context, in *deleteRuleInput) (*answer[clie
 	if i := rules.Find(name); i >= 0 {
 		before = rules.Items[i].Version
 	}
-	return a.write(ctx, &fsm.RemoveRule{Name: name, IfVersion: want}, in.WriteParams, before, want != nil)
+	return a.change(ctx, &fsm.RemoveRule{Name: name, IfVersion: want}, in.ChangeParams, before, want != nil)
 }
 
 type replaceRulesInput struct {
@@ -137,7 +138,7 @@ func (a *API) replaceRules(ctx context.Context, in *replaceRulesInput) (*answer[
 	if in.DryRun {
 		return a.previewRules(ctx, topo, cmd)
 	}
-	res, err := a.write(ctx, cmd, in.WriteParams, topo.Rules.ListVersion(), want != nil)
+	res, err := a.change(ctx, cmd, ChangeParams{WriteParams: in.WriteParams, Force: in.Force}, topo.Rules.ListVersion(), want != nil)
 	if err != nil {
 		return nil, err
 	}
@@ -160,7 +161,14 @@ func (a *API) previewRules(ctx context.Context, topo *fsm.Topology, cmd *fsm.Rep
 			return nil, err
 		}
 	}
-	return list(topo.Index, client.RulesResult{Changes: &changes}), nil
+	if a.opts.Assessor != nil {
+		var err error
+		if changes.Assessment, err = a.assess(ctx, []fsm.Command{cmd}, true, false); err != nil {
+			return nil, refusal(err, cmd.IfVersion != nil)
+		}
+	}
+	out := client.RulesResult{WriteResult: client.WriteResult{Assessment: changes.Assessment}, Changes: &changes}
+	return list(topo.Index, out), nil
 }
 
 // refuseHidden refuses rules that could never apply or hardly mean what they say, unless that is so already. at returns the place of a rule in the request.

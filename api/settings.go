@@ -27,7 +27,7 @@ func (a *API) getPolicy(context.Context, *struct{}) (*answer[client.Policy], err
 
 type putPolicyInput struct {
 	MatchParams
-	WriteParams
+	ChangeParams
 	RevisionParams
 	Body client.PolicyPut
 }
@@ -43,7 +43,7 @@ func (a *API) putPolicy(ctx context.Context, in *putPolicyInput) (*answer[client
 		command: func(topo *fsm.Topology, ifVersion *uint64) fsm.Command {
 			return &fsm.PutSettings{Unknown: mergePolicy(topo.Settings.Unknown, in.Body, revision), IfVersion: ifVersion}
 		},
-	}, in.WriteParams, want)
+	}, in.ChangeParams, want)
 }
 
 // mergePolicy returns the policy after a PUT by a client of this revision. Another kind of policy keeps nothing.
@@ -82,7 +82,7 @@ func closingJSON(s fsm.ClosingSettings) client.ClosingSettings {
 
 type patchSettingsInput struct {
 	MatchParams
-	WriteParams
+	ChangeParams
 	Body client.SettingsPatch
 }
 
@@ -101,7 +101,7 @@ func (a *API) patchSettings(ctx context.Context, in *patchSettingsInput) (*answe
 	}
 	cmd := settingsFrom(&in.Body)
 	cmd.IfVersion = want
-	return a.write(ctx, cmd, in.WriteParams, a.tables.Topology().Settings.Version, want != nil)
+	return a.change(ctx, cmd, in.ChangeParams, a.tables.Topology().Settings.Version, want != nil)
 }
 
 const identityRule = "must be a template of {client_id}, {username}, {password_hmac} and {certificate_cn}, " +

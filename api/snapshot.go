@@ -131,6 +131,7 @@ func earlier(a, b time.Time) time.Time {
 type restoreSnapshotInput struct {
 	DryRun       bool `query:"dry_run" doc:"Do everything but replace the tables; any gateway can"`
 	OtherCluster bool `query:"force_other_cluster" doc:"Take a backup of another cluster of gateways; this one stays who it is"`
+	Force        bool `query:"force" doc:"true: restore it although a finding blocks that"`
 	rawRequest
 }
 
@@ -143,7 +144,8 @@ func (a *API) restoreSnapshot(ctx context.Context, in *restoreSnapshotInput) (*a
 	if in.DryRun {
 		infoFrom(ctx).outcome = "dry_run"
 	}
-	out, err := a.opts.Snapshots.Restore(ctx, body, client.RestoreOptions{DryRun: in.DryRun, OtherCluster: in.OtherCluster}, a.author(ctx))
+	options := client.RestoreOptions{DryRun: in.DryRun, OtherCluster: in.OtherCluster, Force: in.Force}
+	out, err := a.opts.Snapshots.Restore(ctx, body, options, a.author(ctx))
 	if err != nil {
 		if body.begun || in.request.Header.Get("Expect") == "" {
 			defer drain(in.writer, in.request.Body)
@@ -163,7 +165,10 @@ func (a *API) restoreSnapshot(ctx context.Context, in *restoreSnapshotInput) (*a
 func (a *API) snapshotProblem(err error) *problem {
 	var notLeader *NotLeaderError
 	var refused *fsm.Error
+	var blocked *BlockedError
 	switch {
+	case errors.As(err, &blocked):
+		return refuseLoss(blocked.Assessment)
 	case errors.Is(err, ErrBusy):
 		return newProblem(http.StatusServiceUnavailable, client.CodeOverloaded, "too many backups or restores are in progress; try again later").with("Retry-After", "5")
 	case errors.As(err, &notLeader) && notLeader.Name == "":

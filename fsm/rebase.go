@@ -33,6 +33,8 @@ type Rebase struct {
 	Sessions     *Tables // the running tables; nil takes the sessions of the snapshot
 	// CheckIdentity judges identity templates, whose form is not known here; nil judges none.
 	CheckIdentity func(string) error
+	// Inspect may be nil. It can read the tables that come out until it returns, and its error ends the copy.
+	Inspect func(*Tables) error
 }
 
 // Copy reads a whole snapshot, verifies it, and writes the one that follows from it. The error is an *Error if the snapshot cannot be taken. It holds the
@@ -69,6 +71,13 @@ func (o Rebase) Copy(r io.Reader, w io.Writer) (SnapshotInfo, error) {
 	}
 	p.devices.dropOrders()
 	p.healSplitRecords()
+	if o.Inspect != nil {
+		restored := New()
+		restored.install(p)
+		if err := o.Inspect(restored); err != nil {
+			return SnapshotInfo{}, err
+		}
+	}
 	if err := p.write(w); err != nil {
 		return SnapshotInfo{}, fmt.Errorf("write snapshot: %w", err)
 	}

@@ -16,7 +16,8 @@ func (r *Rehearsal) Topology() *Topology { return r.topo }
 // Try applies a command to the copy, or returns why the tables would refuse it. It may wait for one Apply.
 func (r *Rehearsal) Try(c Command) error {
 	switch c.(type) {
-	case *PutCluster, *RemoveCluster, *UpdateNodes, *ReplaceRules, *PutSettings: // these only read devices and moves
+	case *PutCluster, *RemoveCluster, *UpdateNodes, *SetNode, *PutRule, *RemoveRule, *ReplaceRules, *PutSettings,
+		*RemoveApplication, *ChangeMove: // these only read devices, and change no move but in the copy
 	default:
 		return NewError(CodeUnsupported, "", "command kind %d cannot be rehearsed", c.Kind())
 	}

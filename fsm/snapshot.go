@@ -198,6 +198,11 @@ func (t *Tables) Restore(rc io.ReadCloser) error {
 	if err != nil {
 		return err
 	}
+	t.install(p)
+	return nil
+}
+
+func (t *Tables) install(p *pinned) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.setDevices(p.devices)
@@ -205,7 +210,6 @@ func (t *Tables) Restore(rc io.ReadCloser) error {
 	t.topo.Store(p.topo)
 	t.noteCloseOrder(p.index)
 	t.publish()
-	return nil
 }
 
 // InspectSnapshot reads a whole snapshot, verifies it and says what is in it.

@@ -92,7 +92,7 @@ func (n *Node) buildDuties(o Options, _ rpc.Mux) (err error) {
 		return err
 	}
 	n.backups, err = duty.NewBackups(duty.BackupOptions{
-		Config: n.config.Backup, ClusterID: n.peer.ClusterID, Save: snapshots{n.peer}.Save, SetAlarm: n.peer.SetBackupAlarm,
+		Config: n.config.Backup, ClusterID: n.peer.ClusterID, Save: snapshots{peer: n.peer}.Save, SetAlarm: n.peer.SetBackupAlarm,
 		Logger: n.partLogger("backup"),
 	}, o.Registerer)
 	if err == nil {
@@ -159,9 +159,10 @@ func (n *Node) buildFleet(_ Options, mux rpc.Mux) error {
 		Meter: traffic.NewMeter(traffic.ReadTable(n.gateway.SessionTable())),
 	})
 	n.locator = n.fleet.Locator()
+	n.assessor = n.newAssessor()
 	n.moves = moves.New(moves.Options{
 		Tables: n.tables, Proposer: n.peer, Fleet: n.fleet, Barrier: n.peer.Barrier, Probe: n.gateway.ProbeNode,
-		Alarm: n.alarmSetter(peer.AlarmMove), Logger: n.partLogger("moves"), Unreadable: n.findUnreadable,
+		Alarm: n.alarmSetter(peer.AlarmMove), Logger: n.partLogger("moves"), Assessor: n.assessor,
 	})
 	n.legacy = legacy.New(legacy.Options{
 		Name: n.config.Name, OfflineAfter: n.config.Webhook.OfflineAfter, Tables: n.tables, Peer: n.peer, Mux: mux,
@@ -186,7 +187,7 @@ func (n *Node) buildAPI(o Options, _ rpc.Mux) (err error) {
 		Config: n.config.API, DataDir: n.config.DataDir, Listen: n.upgrader.apiGate.Wrap(o.Listen), Ready: n.ready,
 		Logger: n.partLogger("api"), Audit: n.partLogger("audit"), Registerer: o.Registerer, Gatherer: o.Gatherer,
 
-		Tables: n.tables, Proposer: n.peer, Freshness: n.peer, Remover: n.peer, Snapshots: snapshots{n.peer}, Inviter: n.invites,
+		Tables: n.tables, Proposer: n.peer, Freshness: n.peer, Remover: n.peer, Snapshots: snapshots{n.peer, n.assessor}, Inviter: n.invites,
 		Gateways: gateways{n.tables, n.peer.Status, n.ready, n.fleet.NodeFailures, o.Release, n.gateway.Sessions, n.gateway.Engine},
 		Router:   router{n.gateway, n.tables}, Rules: rules{n.tables}, RuleEffects: rules{n.tables}, CheckIdentity: checkIdentity,
 
@@ -194,7 +195,7 @@ func (n *Node) buildAPI(o Options, _ rpc.Mux) (err error) {
 		FleetHealth: n.fleet, Activity: n.fleet, Events: n.fleet.Events(), Series: n.fleet.Charts(),
 		Upgrader: fleet.Upgrader{Asker: n.peer}, Applications: &n.applications, Commander: n.commands, Moves: n.moves,
 
-		Adopter: n.newAdopter(), ClusterChecker: checker{upstream.NewChecker(n.guard), n.newTrial()},
+		Assessor: n.assessor, Adopter: n.newAdopter(), ClusterChecker: checker{upstream.NewChecker(n.guard), n.newTrial()},
 		StoredSessions: storedSessions{commander: n.commander, tables: n.tables, locator: n.locator},
 	})
 	return err

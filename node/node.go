@@ -18,6 +18,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/directory"
 	"github.com/turnout-mqtt/turnout/node/filewatch"
 	"github.com/turnout-mqtt/turnout/node/fleet"
+	"github.com/turnout-mqtt/turnout/node/internal/assess"
 	"github.com/turnout-mqtt/turnout/node/internal/autotls"
 	"github.com/turnout-mqtt/turnout/node/internal/channel"
 	"github.com/turnout-mqtt/turnout/node/internal/duty"
@@ -87,6 +88,7 @@ type Node struct {
 	backups   *duty.Backups
 	expiry    *duty.Expiry
 	moves     *moves.Moves
+	assessor  *assess.Assessor
 	fence     *ledger.Fence
 	ledger    *ledger.Ledger
 	retained  *retained.Store

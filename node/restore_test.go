@@ -29,7 +29,7 @@ func TestRestoreRefusesAnIdentityThatIsNone(t *testing.T) {
 			return err
 		})
 	}
-	door := snapshots{n.peer}
+	door := snapshots{n.peer, n.assessor}
 	save := func() []byte {
 		t.Helper()
 		var b bytes.Buffer

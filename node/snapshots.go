@@ -9,13 +9,17 @@ import (
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/assess"
 	"github.com/turnout-mqtt/turnout/node/internal/duty"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/peer/backup"
 )
 
 // snapshots lets the API make backups and take them back.
-type snapshots struct{ peer *peer.Resumable }
+type snapshots struct {
+	peer     *peer.Resumable
+	assessor *assess.Assessor // only a restore needs it
+}
 
 // Save implements api.Snapshots.
 func (s snapshots) Save(ctx context.Context, w io.Writer) error {
@@ -25,13 +29,24 @@ func (s snapshots) Save(ctx context.Context, w io.Writer) error {
 
 // Restore implements api.Snapshots.
 func (s snapshots) Restore(ctx context.Context, r io.Reader, o client.RestoreOptions, by *fsm.Author) (client.RestoreResult, error) {
-	report, err := s.peer.RestoreSnapshot(ctx, r, backup.RestoreOptions{DryRun: o.DryRun, OtherCluster: o.OtherCluster, CheckIdentity: checkIdentity, Author: by})
+	var found *client.Assessment
+	var refused error // the backup is not at fault
+	inspect := func(restored *fsm.Tables) error {
+		found, refused = s.assessor.AssessRestore(ctx, restored, o.DryRun)
+		if found.Blocks() && !o.DryRun && !o.Force {
+			refused = &api.BlockedError{Assessment: found}
+		}
+		return refused
+	}
+	report, err := s.peer.RestoreSnapshot(ctx, r, backup.RestoreOptions{
+		DryRun: o.DryRun, OtherCluster: o.OtherCluster, CheckIdentity: checkIdentity, Author: by, Inspect: inspect,
+	})
 	if err != nil {
-		return client.RestoreResult{}, backupError(err)
+		return client.RestoreResult{}, cmp.Or(refused, backupError(err))
 	}
 	return client.RestoreResult{
 		DryRun: o.DryRun, Backup: duty.DescribeBackup(report.Header), Index: report.Tables.Checksum.Index, Checksum: report.Tables.Checksum.String(),
-		Devices: report.Tables.Devices, Clusters: report.Tables.Clusters,
+		Devices: report.Tables.Devices, Clusters: report.Tables.Clusters, Assessment: found,
 	}, nil
 }
 

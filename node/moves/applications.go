@@ -62,25 +62,3 @@ func (w *worker) awaitApplications(ctx context.Context, m *fsm.Move, now time.Ti
 	}
 	return w.change(ctx, change)
 }
-
-func warnOfApplications(topo *fsm.Topology, to *fsm.Cluster, force bool) []string {
-	switch gap := findApplicationGap(topo, to, time.Now()); {
-	case gap == "":
-		return warnOfOrder(topo, to)
-	case force:
-		return []string{gap + ": it misses the messages of moved devices until it connects"}
-	default:
-		return []string{gap + ": the move would wait for it"}
-	}
-}
-
-// warnOfOrder names an absent application. Old and new brokers both queue for it, and no gateway can merge the queues.
-func warnOfOrder(topo *fsm.Topology, to *fsm.Cluster) []string {
-	for _, a := range topo.Applications {
-		hearsTarget := slices.ContainsFunc(a.Legs, func(l fsm.ApplicationLeg) bool { return l.Leg.Cluster == to.ID })
-		if hearsTarget && a.Left != 0 && len(a.Filters) > 0 && !a.Expired(time.Now().UnixMilli()) {
-			return []string{fmt.Sprintf("application %.40q is away: it may get the messages of a moved device in another order", a.ID.ClientID)}
-		}
-	}
-	return nil
-}

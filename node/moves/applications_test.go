@@ -72,7 +72,7 @@ func TestDryRunWarnsOfTheOrderForAnAbsentApplication(t *testing.T) {
 		w.putApplication("*", "east")
 		for _, want := range []bool{true, false} {
 			p, err := w.moves.PlanMove(w.t.Context(), westToEast(100))
-			if strings.Contains(fmt.Sprint(p), `"billing" is away`) != want {
+			if strings.Contains(fmt.Sprint(p.Warnings), `absence of 1 application ("billing")`) != want {
 				t.Errorf("dry run: %+v, %v", p, err)
 			}
 			connected := w.Topology().Applications[0].Clone()

@@ -37,7 +37,7 @@ func newBalance(
 		}
 	}
 	total, held := 0, map[fsm.NodeID]int{}
-	err = eachDevice(ctx, tables, "", fsm.DeviceFilter{Cluster: c.ID}, func(d *fsm.Device) {
+	count := func(d *fsm.Device) {
 		at, rule := cmp.Or(d.Pin, d.Binding), ruleOf(d)
 		if rule != nil {
 			if rule.Cluster != c.Name {
@@ -57,12 +57,19 @@ func newBalance(
 				held[at]++
 			}
 		}
+	}
+	seen := 0
+	tables.EachHolding(fsm.DeviceFilter{Cluster: c.ID}, func(h *fsm.Holding) bool {
+		if seen++; h.Slot == 0 {
+			count(&h.Device)
+		}
+		return seen%fsm.MaxBatch != 0 || ctx.Err() == nil
 	})
 	share := computeShare(total, len(b.above), held)
 	for id := range b.above {
 		b.above[id] -= max(share, held[id])
 	}
-	return b, err
+	return b, ctx.Err()
 }
 
 // computeShare returns how many devices a node should have. A node on which pins and rules hold more than that keeps

@@ -7,6 +7,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/fleet"
+	"github.com/turnout-mqtt/turnout/node/internal/assess"
 )
 
 // Proposer writes a command into the replicated tables and waits until the local ones have it.
@@ -21,7 +22,7 @@ type Fleet interface {
 	FindDevices(ctx context.Context, keys []fsm.DeviceKey, since time.Duration) (states []fleet.DeviceState, missing []fsm.GatewayID)
 }
 
-// Options are what Moves are made of. All are needed but the probe and the logger.
+// Options are what Moves are made of. All are needed but the probe, the assessor and the logger.
 type Options struct {
 	Tables   *fsm.Tables
 	Proposer Proposer
@@ -33,21 +34,21 @@ type Options struct {
 	Logger *slog.Logger
 	// Probe reports whether a node answers when it is dialled as devices dial it. nil: the tables are believed.
 	Probe func(context.Context, *fsm.Cluster, fsm.Node) bool
-	// Unreadable returns the device topics whose retained messages the channel cannot copy at a broker. It may be nil.
-	Unreadable func(context.Context, fsm.Place) ([]string, error)
+	// Assessor says what a move would cost. nil: one that knows only the tables.
+	Assessor *assess.Assessor
 }
 
 // Moves plans, starts and carries out moves of devices. It implements api.Moves.
 type Moves struct {
-	tables     *fsm.Tables
-	proposer   Proposer
-	fleet      Fleet
-	barrier    func(context.Context) (uint64, error)
-	alarm      func(text string)
-	probe      func(context.Context, *fsm.Cluster, fsm.Node) bool
-	log        *slog.Logger
-	unreadable func(context.Context, fsm.Place) ([]string, error)
-	live       allowance // of devices that are connected, for all moves together
+	tables   *fsm.Tables
+	proposer Proposer
+	fleet    Fleet
+	barrier  func(context.Context) (uint64, error)
+	alarm    func(text string)
+	probe    func(context.Context, *fsm.Cluster, fsm.Node) bool
+	log      *slog.Logger
+	assessor *assess.Assessor
+	live     allowance // of devices that are connected, for all moves together
 }
 
 // New returns Moves. Nothing runs until [Moves.Lead] is called.
@@ -55,9 +56,12 @@ func New(o Options) *Moves {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
+	if o.Assessor == nil {
+		o.Assessor = assess.New(assess.Options{Tables: o.Tables})
+	}
 	return &Moves{
 		tables: o.Tables, proposer: o.Proposer, fleet: o.Fleet, barrier: o.Barrier, alarm: o.Alarm, log: o.Logger,
-		probe: o.Probe, unreadable: o.Unreadable,
+		probe: o.Probe, assessor: o.Assessor,
 	}
 }
 

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/assess"
 	"github.com/turnout-mqtt/turnout/proxy"
 )
 
@@ -25,7 +27,7 @@ type plan struct {
 	uncertain int
 	keys      []fsm.DeviceKey // those of the list that move
 	targets   map[proxy.Place]bool
-	losses    *losses
+	tally     *assess.Tally
 
 	asked, connected int
 	missing          []fsm.GatewayID
@@ -68,25 +70,29 @@ func (m *Moves) newPlan(ctx context.Context, spec fsm.MoveSpec, keys []string, a
 		return nil, planError(err)
 	}
 	p := &plan{spec: spec, evenRing: evenRing, leftOut: map[verdict]int{}, targets: map[proxy.Place]bool{}}
-	p.losses = newLosses(m.tables)
-	var sample []fsm.Device
-	add := func(d *fsm.Device) {
-		switch v := s.judge(d); {
+	p.tally = m.beginTally(spec.Force, ask)
+	var sample []fsm.Holding
+	add := func(h *fsm.Holding) {
+		if h.Slot > 0 { // a move takes only the record's own device
+			return
+		}
+		switch v := s.judge(&h.Device); {
 		case v != taken:
 			p.leftOut[v]++
-		case ask && p.asked < maxAsked, s.dependsOnSession(d):
-			if sample = append(sample, *d); len(sample) == fsm.MaxBatch {
+		case ask && p.asked < maxAsked, s.dependsOnSession(&h.Device):
+			sample = append(sample, *h)
+			if sample[len(sample)-1].Key = cloneKey(h.Key); len(sample) == fsm.MaxBatch {
 				m.addBySessions(ctx, p, s, sample)
 				sample = sample[:0]
 			}
 		default:
-			p.addDevice(d, s.findDestination(d))
+			p.addDevice(h, s.findDestination(&h.Device))
 		}
 	}
 	if spec.Listed {
 		err = m.eachListed(ctx, keys, p, add)
 	} else {
-		err = eachDevice(ctx, m.tables, "", s.filter, add)
+		err = m.assessor.Scan(ctx, s.filter, add)
 	}
 	if err != nil {
 		return nil, planError(err)
@@ -98,6 +104,8 @@ func (m *Moves) newPlan(ctx context.Context, spec fsm.MoveSpec, keys []string, a
 	return p, p.refuse(m.tables, s.topo)
 }
 
+func cloneKey(key fsm.DeviceKey) fsm.DeviceKey { return fsm.DeviceKey(strings.Clone(string(key))) }
+
 func planError(err error) error {
 	var refused *fsm.Error
 	if errors.As(err, &refused) {
@@ -107,7 +115,7 @@ func planError(err error) error {
 }
 
 // eachListed visits the records of a list once each.
-func (m *Moves) eachListed(ctx context.Context, keys []string, p *plan, visit func(*fsm.Device)) error {
+func (m *Moves) eachListed(ctx context.Context, keys []string, p *plan, visit func(*fsm.Holding)) error {
 	open := slices.DeleteFunc(slices.Clone(m.tables.Moves()), func(m *fsm.Move) bool { return !m.State.Open() || m.Spec.Listed })
 	others := make([]*selector, 0, len(open))
 	for _, o := range open {
@@ -138,33 +146,34 @@ func (m *Moves) eachListed(ctx context.Context, keys []string, p *plan, visit fu
 				return fsm.NewError(fsm.CodeInUse, "keys", "move %d has item %d too and has not ended; wait for its end, or cancel it", o.id, i+1)
 			}
 		}
-		visit(&d)
+		m.tables.VisitHoldings(d.Key, func(h *fsm.Holding) bool { visit(h); return false })
 	}
 	return nil
 }
 
-func (p *plan) addDevice(d *fsm.Device, to proxy.Place) {
-	p.losses.addDevice(d, fsm.Place{Cluster: to.Cluster, Node: to.Node})
+func (p *plan) addDevice(h *fsm.Holding, to proxy.Place) {
+	p.tally.AddMoved(h, fsm.Place{Cluster: to.Cluster, Node: to.Node})
 	p.targets[to] = true
 	if p.devices++; p.spec.Listed {
-		p.keys = append(p.keys, d.Key)
+		p.keys = append(p.keys, h.Key)
 	}
 }
 
 // addBySessions asks for the sessions of devices, and adds those to the plan that no rule holds.
-func (m *Moves) addBySessions(ctx context.Context, p *plan, s *selector, devices []fsm.Device) {
+func (m *Moves) addBySessions(ctx context.Context, p *plan, s *selector, devices []fsm.Holding) {
 	keys := make([]fsm.DeviceKey, len(devices))
 	for i := range devices {
 		keys[i] = devices[i].Key
 	}
 	states, missing := m.fleet.FindDevices(ctx, keys, 0)
 	for i := range states {
-		d, to := &devices[i], s.findDestination(&devices[i])
+		d := &devices[i].Device
+		to := s.findDestination(d)
 		if s.mustStay(d, &states[i], to) {
 			p.leftOut[ruled]++
 			continue
 		}
-		p.addDevice(d, to)
+		p.addDevice(&devices[i], to)
 		if p.asked++; len(states[i].Places) > 0 {
 			p.connected++
 		}
@@ -260,13 +269,17 @@ func (m *Moves) PlanMove(ctx context.Context, in client.MoveSpec) (client.MovePl
 	}
 	out.Seconds = uint32((took + time.Second - 1) / time.Second)
 	out.Warnings = append(out.Warnings, p.warnings(topo, to)...)
-	out.Warnings = append(out.Warnings, p.losses.listWarnings(topo, to)...)
-	out.Warnings = append(out.Warnings, m.warnOfUnreadable(ctx, p.losses)...)
+	out.Assessment = p.tally.Finish(ctx)
+	for _, f := range out.Assessment.Findings { // for clients that know no assessments
+		out.Warnings = append(out.Warnings, f.Text())
+	}
 	return out, nil
 }
 
 func (p *plan) warnings(topo *fsm.Topology, to *fsm.Cluster) (out []string) {
-	out = warnOfApplications(topo, to, p.spec.Force)
+	if from := topo.Cluster(p.spec.From); from != nil && from.Spec.CarrySessions && !to.Spec.CarrySessions && p.devices > 0 {
+		out = append(out, fmt.Sprintf("a revert would lose sessions: cluster %s does not have --carry-sessions", to.Name))
+	}
 	if p.evenRing {
 		out = append(out, "the cluster gets the even hash ring: devices without a binding may get another node when they connect again")
 	} else if needsEvenRing(topo, &p.spec) {

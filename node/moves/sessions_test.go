@@ -25,7 +25,7 @@ func TestDryRunCountsUnknownSubscriptions(t *testing.T) {
 	spec.CarrySessions = true
 	w.Write(&fsm.PutCluster{Name: "west", Spec: spec})
 	note(fsm.SessionChange{Owner: fsm.SessionOwner{Key: key(0)}, At: at, Connect: true, Reset: true})
-	expect(`4 of the devices have unknown subscriptions in cluster west and may lose them; ` +
+	expect(`4 devices may lose unknown subscriptions in cluster west; ` +
 		`"turnout cluster set west --device-subscriptions`)
 
 	spec.DeviceSubscriptions = []fsm.SubscriptionTemplate{"to/{key}", "to/{client_id}/#"}
@@ -33,5 +33,5 @@ func TestDryRunCountsUnknownSubscriptions(t *testing.T) {
 	expect("")
 
 	note(fsm.SessionChange{Owner: fsm.SessionOwner{Key: key(1)}, At: at, Incomplete: true})
-	expect("1 of the devices have unknown subscriptions in cluster west and may lose them; --device-subscriptions does not")
+	expect("1 device may lose unknown subscriptions in cluster west; --device-subscriptions does not")
 }

@@ -13,16 +13,38 @@ const maxBatchBytes = 256 << 10
 
 // StartMove implements api.Moves.
 func (m *Moves) StartMove(ctx context.Context, in client.MoveSpec, by *fsm.Author) (client.Move, fsm.Result, error) {
-	p, err := m.plan(ctx, &in, false)
+	p, err := m.planStart(ctx, &in)
 	if err != nil {
 		return client.Move{}, fsm.Result{}, err
 	}
+	return m.startPlan(ctx, p, by)
+}
+
+// StartAssessedMove implements api.AssessedMoves.
+func (m *Moves) StartAssessedMove(ctx context.Context, in client.MoveSpec, by *fsm.Author) (client.MoveResult, error) {
+	p, err := m.planStart(ctx, &in)
+	if err != nil {
+		return client.MoveResult{}, err
+	}
+	found := p.tally.Finish(ctx)
+	move, res, err := m.startPlan(ctx, p, by)
+	return client.MoveResult{WriteResult: client.WriteResult{Index: res.Index, Version: move.Version, Assessment: found}, Move: &move}, err
+}
+
+// planStart returns the plan of a move that can start.
+func (m *Moves) planStart(ctx context.Context, in *client.MoveSpec) (*plan, error) {
+	p, err := m.plan(ctx, in, false)
+	if err != nil {
+		return nil, err
+	}
 	if p.devices == 0 && !p.evenRing {
-		return client.Move{}, fsm.Result{}, p.nothing()
+		return nil, p.nothing()
 	}
-	if _, err := m.probePlan(ctx, p); err != nil {
-		return client.Move{}, fsm.Result{}, err
-	}
+	_, err = m.probePlan(ctx, p)
+	return p, err
+}
+
+func (m *Moves) startPlan(ctx context.Context, p *plan, by *fsm.Author) (client.Move, fsm.Result, error) {
 	start := &fsm.StartMove{Spec: p.spec, Total: uint32(p.devices), Millis: time.Now().UnixMilli(), EvenRing: p.evenRing}
 	var cmd fsm.Command = start
 	if by != nil {

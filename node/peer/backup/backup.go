@@ -95,6 +95,8 @@ type RestoreOptions struct {
 	// CheckIdentity checks the identity template in the backup, whose form this package does not know; nil accepts any.
 	CheckIdentity func(string) error
 	Author        *fsm.Author // for the history of changes; nil writes no entry
+	// Inspect may be nil. It reads the tables that the restore would install, and its error ends the restore.
+	Inspect func(*fsm.Tables) error
 }
 
 // Report describes what was restored, or would be.
@@ -141,7 +143,7 @@ func (b *Backups) Restore(ctx context.Context, r io.Reader, to Target, o Restore
 		onto := b.tables.Topology()
 		s, err := files.rebase(fsm.Rebase{
 			Onto: onto, OtherCluster: o.OtherCluster, CheckIdentity: o.CheckIdentity, Changes: b.tables.History(),
-			Author: o.Author, Sessions: b.tables,
+			Author: o.Author, Sessions: b.tables, Inspect: o.Inspect,
 		}, to.LastIndex())
 		if fsm.CodeOf(err) == fsm.CodeUnsupported && onto.Features.Allowed() < b.tables.Knows() && time.Since(begun) < levelWait && ctx.Err() == nil {
 			try--

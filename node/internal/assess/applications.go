@@ -1,0 +1,228 @@
+package assess
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+// Scripts assign devices by the thousand, and in an outage too. So those writes share one short question.
+const (
+	sharedWait = 300 * time.Millisecond
+	sharedAge  = 2 * time.Second
+)
+
+type applicationCache struct {
+	mu   sync.Mutex
+	list client.ApplicationList
+	at   time.Time
+}
+
+func (a *Assessor) listApplications(ctx context.Context, shared bool) client.ApplicationList {
+	if !shared {
+		return a.o.ListApplications(ctx)
+	}
+	c := &a.applications
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.at) > sharedAge {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), sharedWait)
+		defer cancel()
+		c.list, c.at = a.o.ListApplications(ctx), time.Now()
+	}
+	return c.list
+}
+
+// application joins the record of an application with its connection. It has at least one of them.
+type application struct {
+	id       fsm.ApplicationID
+	clusters []fsm.ClusterName
+	record   *fsm.Application
+	live     *client.Application
+}
+
+// joinApplications returns the applications that have not expired.
+func joinApplications(topo *fsm.Topology, list client.ApplicationList) (all []application) {
+	now := time.Now().UnixMilli()
+	for _, record := range topo.Applications {
+		if !record.Expired(now) {
+			all = append(all, application{id: record.ID, clusters: record.Clusters, record: record})
+		}
+	}
+	for i := range list.Items {
+		live := &list.Items[i]
+		if live.Connection == nil {
+			continue
+		}
+		id := fsm.ApplicationID{Listener: live.Listener, User: live.User, ClientID: live.ClientID}
+		at := slices.IndexFunc(all, func(a application) bool { return a.id == id })
+		if at < 0 {
+			at, all = len(all), append(all, application{id: id})
+			for _, name := range live.Clusters {
+				all[at].clusters = append(all[at].clusters, fsm.ClusterName(name))
+			}
+		}
+		all[at].live = live
+	}
+	return all
+}
+
+func (a *application) asGroup() group { return groupOf(a.id.ClientID) }
+
+// subscribes reports whether brokers queue messages for the application.
+func (a *application) subscribes() bool { return a.record != nil && len(a.record.Filters) > 0 }
+
+// hasQueueAt reports whether messages may wait for the application at a leg. Only a connection can prove that none do.
+func (a *application) hasQueueAt(topo *fsm.Topology, leg fsm.Leg) bool {
+	if !a.subscribes() || a.record.Leg(leg) == nil {
+		return false
+	}
+	if a.live == nil {
+		return a.record.Leg(leg).Subscribed
+	}
+	return a.record.Leg(leg).Subscribed && slices.Contains(a.live.Behind, topo.LegName(leg))
+}
+
+const connectOrRemove = `connect the application and let it catch up, or remove it with "turnout application remove"`
+
+func (t *Tally) reportApplications(ctx context.Context) {
+	forgotten, crossings := t.listForgottenLegs(), t.listCrossings()
+	if t.AwaitsApplications { // a move waits for every node of its target
+		for _, leg := range slices.Collect(maps.Keys(t.arrivals)) {
+			for _, open := range listOpenLegs(t.after.topo.ClusterByID(leg.Cluster)) {
+				t.arrivals[open] = true
+			}
+		}
+	}
+	var list client.ApplicationList
+	if len(forgotten)+len(crossings) > 0 {
+		list = t.assessor.listApplications(ctx, t.single && !t.DryRun)
+		running := slices.DeleteFunc(slices.Clone(list.Missing), func(id string) bool {
+			return !t.assessor.o.IsRunning(fsm.GatewayID(id))
+		})
+		t.report.addSilent(t.before.topo, running, "which applications are connected")
+	}
+	for _, a := range joinApplications(t.before.topo, list) {
+		for _, leg := range forgotten {
+			if a.hasQueueAt(t.before.topo, leg) && !t.keepsBroker(&a, leg) {
+				w := ofApplications(applicationQueue, "messages for", fmt.Sprintf("may wait in %s, and will be lost",
+					describePlace(t.before.topo, fsm.Place(leg))), connectOrRemove)
+				w.blocks = true
+				t.report.add(w, a.asGroup())
+			}
+		}
+		for c, devices := range crossings {
+			if c.from.In(a.clusters) && !c.to.In(a.clusters) {
+				t.report.add(ofDevices(applicationReach, fmt.Sprintf("will be out of the reach of application %.64q in cluster %s%s",
+					a.id.ClientID, c.to, c.when), fmt.Sprintf("add %s to the clusters of the listener %.64q", c.to, a.id.Listener)),
+					*devices)
+			}
+		}
+		if a.subscribes() && !t.reportMissingLegs(&a) && a.record.Left != 0 && t.splitsQueue(&a) {
+			t.report.add(ofApplications(applicationOrder, "after the absence of", "the messages of a moved device may arrive in another order",
+				"connect the application first, if the order matters"), a.asGroup())
+		}
+	}
+}
+
+// listForgottenLegs returns the legs that only the earlier topology has.
+func (t *Tally) listForgottenLegs() []fsm.Leg {
+	if t.before == t.after {
+		return nil
+	}
+	all := []fsm.ClusterName{fsm.AllClusters}
+	kept := t.after.topo.LegsOf(all)
+	return slices.DeleteFunc(t.before.topo.LegsOf(all), func(leg fsm.Leg) bool { return slices.Contains(kept, leg) })
+}
+
+// keepsBroker reports whether an application reaches the broker of a forgotten leg through another leg.
+func (t *Tally) keepsBroker(a *application, forgotten fsm.Leg) bool {
+	return slices.ContainsFunc(t.after.topo.LegsOf(a.clusters), func(leg fsm.Leg) bool {
+		return t.after.isSameBroker(fsm.Place(leg), t.before, fsm.Place(forgotten))
+	})
+}
+
+// crossing is a change of cluster. when has the condition, if it has one.
+type crossing struct {
+	from, to fsm.ClusterName
+	when     string
+}
+
+func (t *Tally) listCrossings() map[crossing]*group {
+	crossings := map[crossing]*group{}
+	add := func(c crossing, devices group) {
+		if crossings[c] == nil {
+			crossings[c] = &group{}
+		}
+		crossings[c].merge(devices)
+	}
+	for p, n := range t.paths {
+		if from, to := t.nameBefore(p.was.Cluster), t.nameAfter(p.to.Cluster); n.relocates && from != to {
+			add(crossing{from: from, to: to}, n.devices)
+		}
+	}
+	for _, c := range t.listNewStandbys() {
+		if devices := t.assessor.o.Tables.DevicesIn(c.ID); devices > 0 {
+			add(crossing{c.Name, c.Spec.Standby, " while it is their standby"}, group{count: devices})
+		}
+	}
+	return crossings
+}
+
+// reportMissingLegs reports the legs that get devices and lack the subscriptions of an application. A connected
+// application subscribes at a new leg at once.
+func (t *Tally) reportMissingLegs(a *application) (found bool) {
+	for leg := range t.arrivals {
+		state, existed := a.record.Leg(leg), slices.Contains(t.before.topo.LegsOf(a.clusters), leg)
+		if !t.nameAfter(leg.Cluster).In(a.clusters) || state != nil && state.Subscribed ||
+			!existed && (a.record.Left == 0 || t.isSubscribedAtBroker(a, leg)) {
+			continue
+		}
+		where := describePlace(t.after.topo, fsm.Place(leg))
+		w := ofApplications(applicationAway, "", fmt.Sprintf("will miss the messages of devices in %s, which lacks "+
+			"the subscriptions", where), `connect the application first, or remove it with "turnout application remove"`)
+		if t.AwaitsApplications {
+			w = ofApplications(applicationAwaited, "the move would wait for the subscriptions of", "in "+where,
+				"connect or remove the application; with --force, it misses messages instead")
+		}
+		t.report.add(w, a.asGroup())
+		found = true
+	}
+	return found
+}
+
+// isSubscribedAtBroker reports whether a new leg leads to a broker that has the subscriptions already.
+func (t *Tally) isSubscribedAtBroker(a *application, leg fsm.Leg) bool {
+	return slices.ContainsFunc(a.record.Legs, func(l fsm.ApplicationLeg) bool {
+		return l.Subscribed && t.after.isSameBroker(fsm.Place(leg), t.before, fsm.Place(l.Leg))
+	})
+}
+
+// splitsQueue reports whether two brokers would queue a device's messages for an application. No gateway can merge them.
+func (t *Tally) splitsQueue(a *application) bool {
+	for p, n := range t.paths {
+		if n.relocates && t.nameBefore(p.was.Cluster).In(a.clusters) && t.nameAfter(p.to.Cluster).In(a.clusters) &&
+			!t.after.isSameBroker(p.to.Place, t.before, p.was.Place) {
+			return true
+		}
+	}
+	return false
+}
+
+// reportRemovedApplication says what the removal of an application gives up. That is its purpose, so it never blocks.
+func (t *Tally) reportRemovedApplication(ctx context.Context, id fsm.ApplicationID) {
+	for _, a := range joinApplications(t.before.topo, t.assessor.listApplications(ctx, false)) {
+		waits := func(leg fsm.Leg) bool { return a.hasQueueAt(t.before.topo, leg) }
+		if a.id == id && slices.ContainsFunc(t.before.topo.LegsOf(a.clusters), waits) {
+			t.report.add(ofApplications(applicationQueue, "messages for",
+				"may wait at the brokers, and no other member of a $share group will get them",
+				"connect the application first, and let it catch up"), a.asGroup())
+		}
+	}
+}

@@ -1,0 +1,207 @@
+package assess
+
+import (
+	"context"
+	"fmt"
+	"reflect"
+	"slices"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+// reportTopology adds the findings that follow from the two topologies alone. records counts the devices of a cluster
+// after the change.
+func (t *Tally) reportTopology(ctx context.Context, records func(fsm.ClusterID) int) {
+	tables, channels := t.assessor.o.Tables, map[fsm.ClusterID]fsm.Place{}
+	for _, c := range t.after.topo.Clusters {
+		old := t.before.topo.ClusterByID(c.ID)
+		var open []fsm.Leg
+		if old != nil && t.before.expectsDevices(old, tables.DevicesIn) {
+			open = listOpenLegs(old)
+		}
+		if t.after.expectsDevices(c, records) {
+			for _, leg := range listOpenLegs(c) {
+				if !slices.Contains(open, leg) {
+					t.arrivals[leg] = true
+				}
+			}
+		}
+		if old != nil && hasOtherSource(&old.Spec, &c.Spec) {
+			t.report.add(ofDevices(brokerReplaced, fmt.Sprintf("will lose their sessions if cluster %s now lists other "+
+				"brokers or node names", c.Name), "for other brokers, add a cluster and move the devices"),
+				group{count: tables.DevicesIn(c.ID)})
+		}
+		if hasNewChannel(old, c) && len(c.Nodes) > 0 {
+			channels[c.ID] = fsm.Place{Cluster: c.ID, Node: c.Nodes[0].ID}
+		}
+	}
+	if t.DryRun {
+		t.tryChannels(ctx, channels)
+	}
+	t.reportStandbys()
+	if t.before.topo.Settings.Identity != t.after.topo.Settings.Identity {
+		t.report.add(ofDevices(destinationUnknown, "may get another key, and with it another broker and no session",
+			"import the records under the new keys first"), group{count: tables.Len()})
+	}
+	t.reportConnected(ctx)
+}
+
+// hasOtherSource reports whether a cluster learns its nodes somewhere else than before.
+func hasOtherSource(old, now *fsm.ClusterSpec) bool {
+	shared := slices.ContainsFunc(now.ManagementURLs, func(url string) bool { return slices.Contains(old.ManagementURLs, url) })
+	return now.Driver != fsm.DriverStatic && !shared
+}
+
+// hasNewChannel reports whether a channel has to prove itself again. old may be nil.
+func hasNewChannel(old, now *fsm.Cluster) bool {
+	return now.Spec.Channel.Kind != fsm.ChannelNone &&
+		(old == nil || old.Spec.Channel != now.Spec.Channel || now.Spec.CarrySessions && !old.Spec.CarrySessions)
+}
+
+// listNewStandbys returns the clusters of the later topology that get a standby, or another one.
+func (t *Tally) listNewStandbys() (list []*fsm.Cluster) {
+	for _, c := range t.after.topo.Clusters {
+		if old := t.before.topo.ClusterByID(c.ID); c.Spec.Standby != "" && (old == nil || old.Spec.Standby != c.Spec.Standby) {
+			list = append(list, c)
+		}
+	}
+	return list
+}
+
+// reportStandbys says what a switch to a new standby would cost, because nobody is asked when it happens.
+func (t *Tally) reportStandbys() {
+	for _, c := range t.listNewStandbys() {
+		if !c.Spec.CarrySessions {
+			t.report.add(ofDevices(sessionsLeft, fmt.Sprintf("will lose any subscriptions and queued messages each time "+
+				"they go to the standby %s or return", c.Spec.Standby),
+				fmt.Sprintf(`"turnout cluster set %s --carry-sessions" carries them`, c.Name)),
+				group{count: t.assessor.o.Tables.DevicesIn(c.ID)})
+		}
+	}
+	for _, old := range t.before.topo.Clusters {
+		if c := t.after.topo.ClusterByID(old.ID); c != nil && old.OnStandby && c.Spec.Standby != old.Spec.Standby {
+			t.report.add(ofDevices(devicesRefused, fmt.Sprintf("will be sent back from the standby %s, although cluster %s "+
+				"has not recovered", old.Spec.Standby, c.Name), "wait until it has, or move the devices"),
+				group{count: t.assessor.o.Tables.DevicesIn(c.ID)})
+		}
+	}
+}
+
+// reportConnected counts the connected devices that the records do not account for: those at a broker that the tables
+// would forget, and those of a cluster that records none.
+func (t *Tally) reportConnected(ctx context.Context) {
+	before, everything := t.before.topo, &application{clusters: []fsm.ClusterName{fsm.AllClusters}}
+	forgotten := slices.DeleteFunc(t.listForgottenLegs(), func(leg fsm.Leg) bool { return t.keepsBroker(everything, leg) })
+	unrecorded := t.changesPlacement() && slices.ContainsFunc(before.Clusters, func(c *fsm.Cluster) bool { return c.Spec.NotSticky })
+	if len(forgotten) == 0 && !unrecorded {
+		return
+	}
+	counts := t.assessor.o.CountSessions(ctx)
+	t.report.addSilent(before, slices.DeleteFunc(counts.Missing, func(id string) bool {
+		return !t.assessor.o.IsRunning(fsm.GatewayID(id))
+	}), "which devices are connected")
+	for _, at := range counts.Nodes {
+		c := before.Cluster(fsm.ClusterName(at.Cluster))
+		if c == nil {
+			continue
+		}
+		node, _ := c.NodeByName(fsm.NodeName(at.Node))
+		if leg := c.LegOf(node.ID); slices.Contains(forgotten, leg) {
+			if t.after.topo.ClusterByID(c.ID) == nil {
+				leg.Node = 0
+			}
+			t.report.add(ofDevices(devicesStranded, fmt.Sprintf("will stay connected to %s, which the tables forget: "+
+				"commands and applications may not reach them", describePlace(before, fsm.Place(leg))),
+				`move them or drain the node first, or close their sessions afterwards with "turnout session close"`),
+				group{count: at.Sessions})
+		} else if unrecorded && c.Spec.NotSticky {
+			t.report.add(ofDevices(destinationUnknown, fmt.Sprintf("connected to cluster %s may be led elsewhere, because "+
+				"it is not sticky and records no devices", c.Name), "assign those that must stay"), group{count: at.Sessions})
+		}
+	}
+}
+
+// changesPlacement reports whether a device without a record may get another cluster.
+func (t *Tally) changesPlacement() bool {
+	weigh := func(topo *fsm.Topology) map[fsm.ClusterID]uint32 {
+		weights := map[fsm.ClusterID]uint32{}
+		for _, c := range topo.Clusters {
+			if topo.Settings.Unknown.Kind == fsm.PolicyWeighted && c.Spec.Weight > 0 {
+				weights[c.ID] = c.Spec.Weight
+			}
+		}
+		return weights
+	}
+	before, after := t.before.topo, t.after.topo
+	return before.Settings.Unknown != after.Settings.Unknown || len(listChangedRules(before, after)) > 0 ||
+		!reflect.DeepEqual(weigh(before), weigh(after))
+}
+
+// listChangedRules returns the rules of both topologies that are new, gone, different or in another order.
+func listChangedRules(before, after *fsm.Topology) (changed []fsm.Rule) {
+	bare := func(topo *fsm.Topology) (list []fsm.Rule, has map[fsm.Rule]bool) {
+		list, has = slices.Clone(topo.Rules.List()), map[fsm.Rule]bool{}
+		for i := range list {
+			list[i].Version = 0
+			has[list[i]] = true
+		}
+		return list, has
+	}
+	old, inOld := bare(before)
+	now, inNow := bare(after)
+	keep := func(list []fsm.Rule, inOther map[fsm.Rule]bool) (kept []fsm.Rule) {
+		for _, r := range list {
+			if inOther[r] {
+				kept = append(kept, r)
+			} else {
+				changed = append(changed, r)
+			}
+		}
+		return kept
+	}
+	old, now = keep(old, inNow), keep(now, inOld)
+	for i := range now {
+		if now[i] != old[i] {
+			changed = append(changed, now[i])
+		}
+	}
+	return changed
+}
+
+// listReaddressed returns the nodes that keep their id and get another address.
+func (t *Tally) listReaddressed() map[fsm.NodeID]*group {
+	nodes := map[fsm.NodeID]*group{}
+	for _, old := range t.before.topo.Clusters {
+		c := t.after.topo.ClusterByID(old.ID)
+		for _, was := range old.Nodes {
+			if c == nil || c.Spec.NodesShare() {
+				break
+			}
+			if n, kept := c.Node(was.ID); kept && was.Address != "" && n.Address != was.Address {
+				nodes[n.ID] = &group{}
+			}
+		}
+	}
+	return nodes
+}
+
+// concernsRecords reports whether the change of the topology can matter to a recorded device. Most changes cannot, and
+// need no pass over the records.
+func (t *Tally) concernsRecords() bool {
+	before, after, homeless := t.before.topo, t.after.topo, t.assessor.o.Tables.Len()
+	for _, old := range before.Clusters {
+		homeless -= t.assessor.o.Tables.DevicesIn(old.ID)
+		c := after.ClusterByID(old.ID)
+		if c == nil || old.Spec.CarrySessions && (!c.Spec.CarrySessions || old.Spec.Standby != c.Spec.Standby) ||
+			c.Spec.NotSticky != old.Spec.NotSticky {
+			return true
+		}
+		for _, was := range old.Nodes {
+			if n, kept := c.Node(was.ID); !kept || n.Leaving() != was.Leaving() || n.Address != was.Address {
+				return true
+			}
+		}
+	}
+	return homeless > 0 && t.changesPlacement() || len(listChangedRules(before, after)) > 0 ||
+		before.Settings.OtherTopics != after.Settings.OtherTopics || !slices.Equal(before.DeviceTopics(), after.DeviceTopics())
+}

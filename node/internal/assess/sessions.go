@@ -1,0 +1,178 @@
+package assess
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+// maxAsked is for how many devices of one broker the gateways are asked whether they are connected. The others count as
+// asleep.
+const maxAsked = 50_000
+
+// abandonedCount has the devices whose sessions the tables would no longer fetch from one place.
+type abandonedCount struct {
+	waiting group           // their queue or retained messages certainly wait there
+	unsure  []fsm.DeviceKey // their queue waits there unless they are connected
+	others  group           // they are not known to have a persistent session
+}
+
+func (t *Tally) findAbandoned(p fsm.Place) *abandonedCount {
+	if c := t.after.topo.ClusterByID(p.Cluster); c == nil || t.isKept(p) || c.Spec.NodesShare() {
+		p.Node = 0 // the whole cluster goes, or stops carrying
+	}
+	if t.abandoned[p] == nil {
+		t.abandoned[p] = &abandonedCount{}
+	}
+	return t.abandoned[p]
+}
+
+func (n *abandonedCount) add(h *fsm.Holding, due bool) {
+	switch {
+	case !due && (h.Session.Clean || h.Session.Presumed):
+		n.others.add(string(h.Key))
+	case !due && len(n.unsure) < maxAsked:
+		n.unsure = append(n.unsure, fsm.DeviceKey(strings.Clone(string(h.Key))))
+	default:
+		n.waiting.add(string(h.Key))
+	}
+}
+
+// countWaiting looks at a former place of a device that may still have messages for it.
+func (t *Tally) countWaiting(h *fsm.Holding, left fsm.Place, p *path) {
+	switch {
+	case !t.before.canCarry(left, h.Cluster), t.after.isSameBroker(p.to.Place, t.before, left):
+	case !t.after.canCarry(left, h.Cluster):
+		t.findAbandoned(left).waiting.add(string(h.Key))
+	case p.untracked:
+		t.report.add(t.wordLeft(left, true), groupOf(strings.Clone(string(h.Key))))
+	}
+}
+
+func (t *Tally) reportSessions(ctx context.Context) {
+	channels := map[fsm.ClusterID]fsm.Place{} // one broker of each cluster between which retained messages are copied
+	for p, n := range t.paths {
+		switch {
+		case n.fate == fateLeft && p.to.obstacle == routed:
+			t.report.add(t.wordLeft(p.session, p.untracked), n.devices)
+		case n.fate == fateCarried:
+			if t.reportCarried(&p, n) {
+				channels[p.session.Cluster], channels[p.to.Cluster] = p.session, p.to.Place
+			}
+		case p.session.Cluster == 0 && n.relocates:
+			if from := t.before.topo.ClusterByID(p.was.Cluster); from.Spec.CarrySessions {
+				t.report.add(ofDevices(sessionsUnplaced, fmt.Sprintf("never connected through a gateway, and will lose any "+
+					"session and retained messages at a node of cluster %s", from.Name), "let them connect first"), n.devices)
+			}
+		}
+	}
+	for place, n := range t.abandoned {
+		t.reportAbandoned(ctx, place, n)
+	}
+	if t.DryRun {
+		t.tryChannels(ctx, channels)
+	}
+}
+
+// wordLeft words the finding for sessions that stay where they are.
+func (t *Tally) wordLeft(at fsm.Place, untracked bool) wording {
+	name, later := t.nameBefore(at.Cluster), t.after.topo.ClusterByID(at.Cluster)
+	remedy := fmt.Sprintf(`"turnout cluster set %s --carry-sessions" carries them`, name)
+	switch kept, _ := t.after.topo.ResolvePlace(at); {
+	case kept == nil && later != nil:
+		remedy = "check the names of the nodes, or drain the node first in a cluster with --carry-sessions"
+	case kept == nil:
+		remedy, at.Node = "move them first, out of a cluster with --carry-sessions", 0
+	case untracked:
+		remedy, at.Node = "sessions follow only devices that keep their record: assign or move these instead", 0
+	default:
+		at.Node = 0
+	}
+	return ofDevices(sessionsLeft, "will lose any subscriptions, queued messages and retained messages in "+
+		describePlace(t.before.topo, at), remedy)
+}
+
+// reportCarried says what a carry cannot take along. It reports whether channels will copy retained messages.
+func (t *Tally) reportCarried(p *path, n *pathCount) (copies bool) {
+	from, to := t.after.topo.ClusterByID(p.session.Cluster), t.after.topo.ClusterByID(p.to.Cluster)
+	if from.Spec.Driver != fsm.DriverEMQX { // EMQX lists them exactly
+		remedy := fmt.Sprintf(`"turnout cluster set %s --device-subscriptions 'devices/{key}/cmd,...'" states them`, from.Name)
+		if len(from.Spec.DeviceSubscriptions) > 0 {
+			remedy = "--device-subscriptions does not cover devices with + or # in their key, or with filters that " +
+				"could not be noted: let them subscribe again first"
+		}
+		t.report.add(ofDevices(subscriptionsUnknown,
+			fmt.Sprintf("may lose unknown subscriptions in cluster %s", from.Name), remedy), n.unknownSubscriptions)
+	}
+	for _, c := range []*fsm.Cluster{from, to} {
+		if !c.ReachesRetained() {
+			t.report.add(ofDevices(retainedLeft,
+				fmt.Sprintf("will lose any retained messages, because no channel reaches each node of cluster %s", c.Name),
+				fmt.Sprintf(`"turnout cluster set %s --channel mqtt" without --channel-url does`, c.Name)), n.devices)
+		}
+		if from == to {
+			break
+		}
+	}
+	if from.Spec.Driver == fsm.DriverRabbitMQ {
+		t.report.add(ofDevices(retainedLeft, fmt.Sprintf("will keep only the retained messages whose topics they "+
+			"subscribe to by name, because cluster %s cannot list retained messages", from.Name),
+			"publish the others again afterwards"), n.devices)
+	}
+	return from.ReachesRetained() && to.ReachesRetained()
+}
+
+func (t *Tally) reportAbandoned(ctx context.Context, at fsm.Place, n *abandonedCount) {
+	if len(n.unsure) > 0 {
+		for i, connected := range t.assessor.o.FindConnected(ctx, n.unsure) {
+			if connected {
+				n.others.add(string(n.unsure[i]))
+			} else {
+				n.waiting.add(string(n.unsure[i]))
+			}
+		}
+	}
+	t.report.add(t.wordLeft(at, false), n.others)
+	name := t.nameBefore(at.Cluster)
+	remedy := fmt.Sprintf(`wait until they have connected to their new broker; "turnout cluster show %s" counts them`, name)
+	if at.Node != 0 {
+		remedy = `drain the node, and wait until "turnout cluster node show" calls it safe to stop`
+	}
+	t.report.add(wording{
+		kind: sessionsAbandoned, blocks: true, before: "the sessions of", noun: "device", remedy: remedy,
+		after: fmt.Sprintf("wait in %s, and their messages will be lost", describePlace(t.before.topo, at)),
+	}, n.waiting)
+}
+
+// tryChannels tries the channels of some places of the later topology, side by side.
+func (t *Tally) tryChannels(ctx context.Context, places map[fsm.ClusterID]fsm.Place) {
+	var mu sync.Mutex // guards the report
+	var trying sync.WaitGroup
+	for _, place := range places {
+		c, node := t.after.topo.ResolvePlace(place)
+		if c == nil {
+			continue
+		}
+		trying.Go(func() {
+			problems, err := t.assessor.o.TryChannel(ctx, c, node)
+			mu.Lock()
+			defer mu.Unlock()
+			w := wording{kind: channelFails, before: "retained messages and commands may be lost, because the channel of", noun: "cluster"}
+			for _, problem := range problems {
+				w.after, w.remedy = "failed a test", problem
+				t.report.add(w, groupOf(string(c.Name)))
+			}
+			if err != nil {
+				t.report.add(wording{
+					kind: channelUntested, before: "the channel of", noun: "cluster",
+					after:  fmt.Sprintf("could not be tested for retained messages: %v", err),
+					remedy: "try again when the broker answers",
+				}, groupOf(string(c.Name)))
+			}
+		})
+	}
+	trying.Wait()
+}

@@ -1,0 +1,125 @@
+package assess
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+// A message whose topic is no device topic does not follow a device. It goes where the setting for other topics says,
+// or stays at the broker where a program published it.
+
+// filterKey stands for all devices with the same filters, apart from their own names.
+type filterKey struct {
+	set    uint64
+	stated fsm.ClusterID // whose stated filters complete the set; 0 for a complete one
+}
+
+// foreignFilters has one filter of a device that is no device topic, for each way to lose it; "" if there is none.
+type foreignFilters struct {
+	after string // under the later settings
+	newly string // only under the later settings
+	group string // under the later settings, and without the device's key
+}
+
+// topicCount has the devices of a path that other topics would no longer reach.
+type topicCount struct {
+	missing, unknown group
+	filter           string // of the first one that is missing
+}
+
+// reaches reports whether an application's message on another topic is published in a cluster.
+func reaches(topo *fsm.Topology, cluster fsm.ClusterID) bool {
+	other := topo.Settings.OtherTopics
+	return other.Kind == fsm.OtherTopicsAll || other.Kind == fsm.OtherTopicsCluster && other.Cluster == nameCluster(topo, cluster)
+}
+
+// seesTopics reports whether the filters of the devices on a path matter.
+func (t *Tally) seesTopics(p *path) bool {
+	before, after := t.before.topo, t.after.topo
+	switch {
+	case p.was.Cluster == 0 || p.to.Cluster == 0 || reaches(after, p.to.Cluster):
+		return false
+	case after.Settings.OtherTopics.Kind == fsm.OtherTopicsRefuse: // it tells an application, but no other publisher
+		return p.was.Cluster != p.to.Cluster && !t.after.isSameBroker(p.to.Place, t.before, p.was.Place)
+	}
+	return reaches(before, p.was.Cluster) || before.Settings.OtherTopics.Kind == fsm.OtherTopicsRefuse && p.was.Cluster != p.to.Cluster ||
+		!slices.Equal(before.DeviceTopics(), after.DeviceTopics())
+}
+
+func (t *Tally) countTopics(h *fsm.Holding, p *path, n *topicCount) {
+	key := filterKey{set: h.FilterSet()}
+	if !h.Session.Complete {
+		key.stated = p.session.Cluster
+	}
+	foreign, cached := t.filters[key]
+	if !cached {
+		foreign = t.findForeign(h.Key, t.assessor.o.Tables.ListFilters(h, key.stated))
+		t.filters[key] = foreign
+	}
+	filter, reached := foreign.newly, reaches(t.before.topo, p.was.Cluster)
+	switch refuse := fsm.OtherTopicsRefuse; {
+	case t.after.topo.Settings.OtherTopics.Kind == refuse:
+		filter, reached = foreign.group, false
+	case reached:
+		filter = foreign.after
+	case t.before.topo.Settings.OtherTopics.Kind == refuse && p.was.Cluster != p.to.Cluster:
+		filter = cmp.Or(foreign.group, filter)
+	}
+	if filter != "" {
+		n.filter = cmp.Or(n.filter, filter)
+		n.missing.add(string(h.Key))
+	} else if reached && !t.before.topo.HasAllFilters(h) {
+		n.unknown.add(string(h.Key))
+	}
+}
+
+func (t *Tally) findForeign(key fsm.DeviceKey, filters []string) (out foreignFilters) {
+	for _, filter := range filters {
+		if shared, ok := strings.CutPrefix(filter, "$share/"); ok {
+			_, filter, _ = strings.Cut(shared, "/")
+		}
+		if strings.HasPrefix(filter, "$") || isDeviceTopic(t.after.topo, key, filter) { // brokers answer $ topics themselves
+			continue
+		}
+		out.after = cmp.Or(out.after, filter)
+		if isDeviceTopic(t.before.topo, key, filter) {
+			out.newly = cmp.Or(out.newly, filter)
+		}
+		if !strings.Contains(filter, string(key)) && !strings.Contains(filter, "{client_id}") {
+			out.group = cmp.Or(out.group, filter)
+		}
+	}
+	return out
+}
+
+func isDeviceTopic(topo *fsm.Topology, key fsm.DeviceKey, filter string) bool {
+	return slices.ContainsFunc(topo.DeviceTopics(), func(template fsm.TopicTemplate) bool {
+		return slices.Contains(slices.Collect(template.Keys(filter)), key)
+	})
+}
+
+func (t *Tally) reportTopics() {
+	const remedy = `"turnout settings set --other-topics all" sends such messages of applications to every cluster`
+	other := t.after.topo.Settings.OtherTopics
+	filters := map[fsm.ClusterID]string{} // one example for each cluster, so that the paths share a finding
+	for p, n := range t.paths {
+		if f, known := filters[p.to.Cluster]; n.topics.filter != "" && (!known || n.topics.filter < f) {
+			filters[p.to.Cluster] = n.topics.filter
+		}
+	}
+	for p, n := range t.paths {
+		cause := fmt.Sprintf("--other-topics sends them only to cluster %s", other.Cluster)
+		if other.Kind == fsm.OtherTopicsRefuse {
+			cause = fmt.Sprintf("those published in cluster %s stay there", t.nameBefore(p.was.Cluster))
+		}
+		to := t.nameAfter(p.to.Cluster)
+		t.report.add(ofDevices(groupTopics, fmt.Sprintf("in cluster %s will miss messages on topics such as %.64q, because %s",
+			to, filters[p.to.Cluster], cause), remedy), n.topics.missing)
+		t.report.add(ofDevices(groupTopicsUnknown, fmt.Sprintf("in cluster %s may subscribe to group topics and will miss "+
+			"those messages, because %s", to, cause), remedy), n.topics.unknown)
+	}
+}
