@@ -133,7 +133,7 @@ func TestConsistencyIsDocumented(t *testing.T) {
 			}
 		}
 	}
-	if found != 23 {
+	if found != 25 {
 		t.Errorf("%d operations take a consistency", found)
 	}
 }
