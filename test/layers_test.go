@@ -136,7 +136,7 @@ var rooms = map[string]room{
 	"node/internal/charts":  {[]string{"api/client", "fsm", "node/internal/rpc", "node/series"}, "it merges the figures that package series keeps on each gateway"},
 	"node/internal/rpc":     {[]string{"api/client", "fsm", "node/peer/link"}, "it gives types to calls, whatever they ask; the peer carries them"},
 
-	"test/onebroker": {[]string{"test/harness"}, "it judges the program from outside, as clients and an operator see it"},
+	"test/onebroker": {[]string{"api/client", "test/harness"}, "it judges the program from outside, as clients and an operator see it"},
 
 	"test/chaos":          {nil, "the chaos run itself is a test file; see the rooms below it"},
 	"test/chaos/schedule": {nil, "which faults come when follows from a seed alone"},

@@ -105,7 +105,7 @@ func TestCompare(t *testing.T) {
 		expired            = func(_ *History, r *Record) { c := r.Connections[meter][0]; c.MustNotResume, c.Present = true, true }
 		deletes            = func(_ *History, r *Record) { r.Sent["new"].Do = Delete }
 		noReply            = func(_ *History, r *Record) { r.Unanswered = []string{"b"} }
-		unknown            = tells(DryRun, 1, "3 of the devices may lose subscriptions")
+		unknown            = tells(DryRun, 1, "subscriptions_unknown")
 		unread             = tells(MoveReport, 1, "retained: unlisted")
 		heldA              = holdings{Sessions: []string{meter}, Messages: []string{"a"}}
 		heldNothing        = holdings{Sessions: []string{meter}, Messages: []string{}}

@@ -223,7 +223,7 @@ func (e evidence) wasRetainedThere(o *Outage) bool {
 }
 
 func (e evidence) hadUnknownSubscriptions() bool {
-	warning := e.findNotice(DryRun, "subscriptions", "devices")
+	warning := e.findNotice(DryRun, "subscriptions_unknown")
 	if warning == nil || !e.history.LateCarrying || e.history.Stated || e.client.Application {
 		return false
 	}

@@ -6,18 +6,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/test/harness"
 )
-
-// lossWarning matches a warning about what clients will miss. A heeding operator ignores other remarks, such as one
-// that a gateway did not answer.
-var lossWarning = regexp.MustCompile(`\b(lose|loses|lost|miss|misses|behind|not carried|not copied)\b`)
 
 // operator takes the steps that only Turnout's side has, with the command line, and notes what Turnout tells it.
 type operator struct {
@@ -111,21 +107,22 @@ func (o *operator) runLogged(ctx context.Context, line string) (ok bool) {
 
 // runUnlessWarned makes a dry run first.
 func (o *operator) runUnlessWarned(ctx context.Context, line string) {
-	_, stderr, err := o.run(ctx, o.through, line+" --dry-run")
+	stdout, stderr, err := o.run(ctx, o.through, line+" --dry-run -o json")
 	for tries := 0; strings.Contains(stderr, "in_use") && tries < 5; tries++ { // the previous move is about to end
 		pause(ctx, time.Second)
-		_, stderr, err = o.run(ctx, o.through, line+" --dry-run")
+		stdout, stderr, err = o.run(ctx, o.through, line+" --dry-run -o json")
 	}
-	if err != nil {
-		o.Logf("refused: %v", err)
+	var answer struct{ Assessment *client.Assessment }
+	if err != nil || json.Unmarshal([]byte(stdout), &answer) != nil || answer.Assessment == nil {
+		o.Logf("refused: %v: %s", err, stdout)
 		return
 	}
-	for warning := range strings.Lines(stderr) {
-		if lossWarning.MatchString(warning) {
-			if o.Logf("warned: %s", strings.TrimSpace(warning)); o.history.Heeds {
+	for _, f := range answer.Assessment.Findings {
+		if f.Severity != client.SeverityWarning && f.Kind != "gateways_silent" && f.Kind != "channel_untested" {
+			if o.Logf("warned: %s: %s", f.Kind, f.Message); o.history.Heeds {
 				return
 			}
-			o.noteNotice(DryRun, warning)
+			o.noteNotice(DryRun, f.Kind)
 		}
 	}
 	o.runLogged(ctx, line)
