@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"strings"
@@ -19,6 +20,12 @@ type Applications interface {
 // confirmingApplications are Applications that return the gateways that did not confirm a disconnect.
 type confirmingApplications interface {
 	DisconnectEverywhere(ctx context.Context, id fsm.ApplicationID) (unconfirmed []string)
+}
+
+// unsubscribingApplications are Applications that remove the filters of a removed application at its brokers. The
+// finding names the brokers at which that failed; nil means none.
+type unsubscribingApplications interface {
+	UnsubscribeRemoved(ctx context.Context, record *fsm.Application) *client.Finding
 }
 
 // ApplicationPath is the part of a path that names an application.
@@ -76,6 +83,7 @@ func (a *API) removeApplication(ctx context.Context, in *removeApplicationInput)
 	if in.DryRun { // nothing waits for an application without a record
 		infoFrom(ctx).outcome, out.Body = "dry_run", client.WriteResult{Assessment: &client.Assessment{Findings: []client.Finding{}}}
 	}
+	record := a.tables.Topology().Application(id)
 	if found.Body.Persistent {
 		if out, err = a.change(ctx, &fsm.RemoveApplication{ID: id}, in.ChangeParams, 0, false); err != nil {
 			return nil, err
@@ -90,6 +98,13 @@ func (a *API) removeApplication(ctx context.Context, in *removeApplicationInput)
 	} else if silent := confirming.DisconnectEverywhere(ctx, id); len(silent) > 0 {
 		return nil, newProblem(http.StatusServiceUnavailable, client.CodeUnreachable, "the application has no record now, "+
 			"but it may still be connected: no answer from gateway "+strings.Join(silent, ", "))
+	}
+	if brokers, ok := a.opts.Applications.(unsubscribingApplications); ok && record != nil && found.Body.Persistent {
+		// Nobody can repeat this step, because the record is gone.
+		if f := brokers.UnsubscribeRemoved(context.WithoutCancel(ctx), record); f != nil {
+			out.Body.Assessment = cmp.Or(out.Body.Assessment, &client.Assessment{})
+			out.Body.Assessment.Findings = append(out.Body.Assessment.Findings, *f)
+		}
 	}
 	return out, nil
 }

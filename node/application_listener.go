@@ -16,7 +16,7 @@ func (n *Node) newApplicationServer(o Options) (*application.Server, error) {
 		Tables: n.tables, Log: n.peer, Router: n.router, Dial: n.gateway.Brokers().ConnectAs,
 		AskGateways: n.fleet.ExchangeClaims, ConnectWait: c.EffectiveConnectWait(), ConnectTimeout: c.ConnectTimeout,
 		MaxConnectBytes: c.MaxConnectBytes, Listen: n.upgrader.applicationGate.Wrap(o.Listen),
-		Detached: n.peer.Detached, NoteRetained: n.ledger.NoteRetained,
+		Detached: n.peer.Detached, NoteRetained: n.ledger.NoteRetained, IsDeserted: n.applications.IsDeserted,
 		Logger:     o.Logger.With("part", "applications"),
 		Registerer: o.Registerer,
 	})

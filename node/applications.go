@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"maps"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -11,6 +12,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/internal/locator"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/locate"
+	"github.com/turnout-mqtt/turnout/proxy"
 )
 
 // buildApplications makes the listeners of applications, the router for their messages, and the overview for operators.
@@ -26,11 +28,44 @@ func (n *Node) buildApplications(o Options, mux rpc.Mux) (err error) {
 	}
 	n.applications = applications.Overview{
 		Tables: n.tables, Peer: n.peer, ListLocal: n.listApplications, DisconnectLocal: n.listeners.Disconnect,
-		ListReordered: n.listeners.ListReordered,
+		ListReordered: n.listeners.ListReordered, TakeUnsubscribed: n.listeners.TakeUnsubscribed,
+		DialChannel: n.commander.DialChannel, IsConnectedAt: n.isConnectedAt,
+		Devices: connectedDevices{n.gateway}, ListOccupied: n.fleet.ListOccupied,
 	}
 	maps.Copy(mux, n.applications.Calls())
 	maps.Copy(mux, fleet.ServeClaims(n.listeners.AnswerClaim))
 	return nil
+}
+
+// isConnectedAt asks the management API of a cluster, if it has one that can tell.
+func (n *Node) isConnectedAt(ctx context.Context, c *fsm.Cluster, clientID string) bool {
+	broker := n.commander.SessionDeleter(c)
+	if broker == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	found, _ := broker.Client(ctx, clientID)
+	return found != nil && found.Connected
+}
+
+// connectedDevices shows the sessions of the gateway to the alarms for unheard devices.
+type connectedDevices struct{ gateway *proxy.Gateway }
+
+func (d connectedDevices) CountByPlace() map[fsm.Place]int {
+	counts := map[fsm.Place]int{}
+	for place, n := range d.gateway.SessionCounts() {
+		counts[fsm.Place(place)] = n
+	}
+	return counts
+}
+
+func (d connectedDevices) ScanConnected(yield func(applications.ConnectedDevice) bool) {
+	for s := range d.gateway.SessionTable().Scan(0, false) {
+		if !yield(applications.ConnectedDevice{Key: s.Key, Place: fsm.Place(s.Place), StandbyOf: s.StandbyOf()}) {
+			return
+		}
+	}
 }
 
 // runningGateways gives the router the locator's view of which gateways run.
@@ -57,13 +92,13 @@ func (n *Node) listApplications() (list []client.Application) {
 		}
 		for _, l := range s.Legs {
 			if l.Behind {
-				a.Behind = append(a.Behind, topo.LegName(l.Leg))
+				a.Behind = append(a.Behind, l.Name)
 			}
 			if name, known := topo.NameSessionNode(l.Leg, l.At); known {
 				a.Nodes = append(a.Nodes, name)
 			}
 			a.Legs = append(a.Legs, client.ApplicationLeg{
-				Name: topo.LegName(l.Leg), Connected: l.Connected, Subscribed: l.Subscribed,
+				Name: l.Name, Connected: l.Connected, Subscribed: l.Subscribed,
 				Problem: l.Problem, Warning: l.Warning,
 			})
 		}
@@ -76,6 +111,12 @@ func (n *Node) startApplicationDuties(ctx context.Context) {
 	n.wg.Go(func() { n.runRouter(ctx) })
 	n.wg.Go(func() { n.applications.WatchConnections(ctx) })
 	n.wg.Go(func() { n.peer.RunWhileLeader(ctx, n.applications.Lead) })
+	n.wg.Go(func() { n.peer.RunWhileLeader(ctx, n.applications.WatchReach) })
+	n.wg.Go(func() {
+		if n.awaitParts(ctx) == nil {
+			n.applications.WatchRemovedNodes(ctx)
+		}
+	})
 }
 
 func (n *Node) runRouter(ctx context.Context) {

@@ -129,8 +129,10 @@ func (a *app) applicationRemove() *cobra.Command {
 		Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeApplication,
 		Long: `Disconnect an application and forget its subscriptions. Moves no longer wait for it.
 
-The application may connect again, and then starts a new session. Gateways do not know its password, so its sessions
-at the brokers stay until they expire there.`,
+The gateway unsubscribes its filters at the brokers: through its connection, or else with the MQTT credential of each
+cluster's channel. The command names the brokers at which that fails. Its sessions there stay until they expire.
+
+The application may connect again, and then starts a new session. If it is to use a broker directly, remove it first.`,
 	}
 	w := addWriteFlags(c)
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {

@@ -492,6 +492,21 @@ groups:
           summary: "A broker keeps no messages for an absent application"
           description: "It lacks the subscriptions. turnout application list names the application and the broker."
           runbook: docs/alerts.md#turnoutapplicationaway
+      - alert: TurnoutApplicationReach
+        expr: turnout_alarm{alarm="application_reach"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Devices went to a cluster that an application does not list"
+          description: "The application no longer hears them. turnout status names it and the cluster."
+          runbook: docs/alerts.md#turnoutapplicationreach
+      - alert: TurnoutRemovedNode
+        expr: turnout_alarm{alarm="removed_node"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Devices of {{ $labels.instance }} are connected to a broker that the tables no longer have"
+          description: "Messages to them go elsewhere, and applications may not hear them. turnout status counts them."
+          runbook: docs/alerts.md#turnoutremovednode
       - alert: TurnoutRegistry
         expr: turnout_alarm{alarm="registry"} == 1
         labels: {severity: warning}

@@ -1,6 +1,6 @@
 // Package applications shows the applications of all gateways to operators. It joins the replicated records with what
-// each gateway says about its connections, raises the alarms for missing legs, and on the leader tidies up the records.
-// It carries no messages.
+// each gateway says about its connections, raises the alarms for missing legs and unheard devices, and on the leader
+// tidies up the records. It unsubscribes removed applications at their brokers. It carries no messages.
 package applications
 
 import (
@@ -10,6 +10,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"maps"
+	"net"
 	"slices"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
 // Both calls name an application by its hash. A list without a hash has all applications.
@@ -48,6 +50,22 @@ type Overview struct {
 	DisconnectLocal func(fsm.ApplicationID) bool
 	// ListReordered returns the client IDs of those that lately got messages in an uncertain order. It may be nil.
 	ListReordered func() []string
+
+	// These serve the removal of an application, and may be nil.
+	// TakeUnsubscribed returns the legs at which its connection to this gateway has unsubscribed.
+	TakeUnsubscribed func(context.Context, fsm.ApplicationID) []fsm.Leg
+	// DialChannel connects to a node, and returns a CONNECT with the credential of the cluster's channel.
+	DialChannel func(context.Context, *fsm.Cluster, fsm.Node) (net.Conn, mqtt.Connect, error)
+	// IsConnectedAt reports whether the brokers of a cluster say that a client is connected.
+	IsConnectedAt func(ctx context.Context, c *fsm.Cluster, clientID string) bool
+
+	// Devices is needed by WatchRemovedNodes, and by WatchReach on any gateway.
+	Devices Devices
+	// ListOccupied is needed by IsDeserted. It returns the places at which devices are connected through any gateway.
+	ListOccupied func(context.Context) (places []fsm.Place, complete bool)
+
+	occupancy occupancy
+	displaced displacedDevices
 }
 
 // Calls returns what other gateways may ask this one.
@@ -55,6 +73,11 @@ func (o *Overview) Calls() map[string]peer.Call {
 	mux := rpc.Mux{}
 	listCall.Serve(mux, o.answerList)
 	disconnectCall.Serve(mux, o.answerDisconnect)
+	unsubscribedCall.Serve(mux, o.answerUnsubscribed)
+	audiencesCall.Serve(mux, o.answerAudiences)
+	if o.Devices != nil {
+		displacedCall.Serve(mux, o.answerDisplaced)
+	}
 	return mux
 }
 

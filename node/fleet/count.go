@@ -61,6 +61,20 @@ func (f *Fleet) ClusterSessions(ctx context.Context) (sessions map[fsm.ClusterID
 	return sessions, len(answers)
 }
 
+// ListOccupied returns the places at which devices are connected, also those that the tables no longer have. It leaves
+// out gateways that have stopped. If a running one does not answer, the list is not complete.
+func (f *Fleet) ListOccupied(ctx context.Context) (places []fsm.Place, complete bool) {
+	ctx, cancel := context.WithTimeout(ctx, countWait)
+	defer cancel()
+	answers, missing := countCall.AskAll(ctx, &f.gateways, struct{}{})
+	for _, a := range answers {
+		for _, n := range a.Reply.Nodes {
+			places = append(places, fsm.Place{Cluster: n.Cluster, Node: n.Node})
+		}
+	}
+	return places, len(answers) > 0 && !slices.ContainsFunc(missing, f.gateways.Alive)
+}
+
 // CountSessions implements api.Sessions.
 func (f *Fleet) CountSessions(ctx context.Context) client.SessionCounts {
 	ctx, cancel := context.WithTimeout(ctx, countWait)
@@ -81,7 +95,7 @@ func (f *Fleet) CountSessions(ctx context.Context) client.SessionCounts {
 	for place, n := range nodes {
 		c := topo.ClusterByID(place.Cluster)
 		if c == nil {
-			continue // the cluster was removed, and its sessions are ending
+			continue // the cluster was removed
 		}
 		row := client.NodeSessions{Cluster: string(c.Name), Sessions: n}
 		if node, ok := c.Node(place.Node); ok {

@@ -50,9 +50,11 @@ const (
 
 	AlarmApplicationLeg   = "application_leg"   // an application on this gateway misses a cluster or a node
 	AlarmApplicationOrder = "application_order" // it may have got the messages of a device in another order
+	AlarmRemovedNode      = "removed_node"      // devices of this gateway are connected to a node that the tables no longer have
 
 	// Only the leader raises these.
 	AlarmApplicationAway  = "application_away"  // a cluster lacks the subscriptions of an absent application
+	AlarmApplicationReach = "application_reach" // devices went to a cluster that an application does not list
 	AlarmClusterDown      = "cluster_down"      // no gateway can use any node of a cluster
 	AlarmClusterRefusing  = "cluster_refusing"  // a cluster refuses most of its known devices
 	AlarmSubscriptionSets = "subscription_sets" // the table of subscription sets takes no new filters

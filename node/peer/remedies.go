@@ -36,6 +36,8 @@ var remedies = map[string]string{
 	AlarmApplicationLeg:   "Repair the broker or the application's rights there; turnout application show has the cause.",
 	AlarmApplicationOrder: "Check whether the application took an old message for the latest one; keep it connected during moves.",
 	AlarmApplicationAway:  "Start the application, or remove it with turnout application remove.",
+	AlarmApplicationReach: "Add the cluster to the clusters of the application's listener, or bring the devices back.",
+	AlarmRemovedNode:      "Stop the removed broker, or close the devices' sessions with turnout session close; they then reconnect.",
 
 	AlarmRegistry: "Check that the registry runs, and that this gateway has registry.secret_file and may reach its address.",
 

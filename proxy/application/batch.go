@@ -118,7 +118,7 @@ func (k *link) checkPublish(p *packet.Publish) outcome {
 
 // sendWaiting sends as much as the broker's window and the outbox allow.
 func (k *link) sendWaiting() {
-	for ; k.waiting.len() > 0; k.waiting.pop() {
+	for ; k.waiting.len() > 0 && !k.leaving; k.waiting.pop() {
 		t := *k.waiting.first()
 		if t.message == nil {
 			continue
@@ -185,7 +185,9 @@ func (k *link) settleTransfer(ack packet.Ack) {
 		return
 	}
 	delete(k.inFlight, ack.ID)
-	k.progress++
+	if k.progress++; k.leaving {
+		k.session.changed.Broadcast()
+	}
 	o := outcome{code: ack.Code()}
 	if o.code >= mqtt.CodeUnspecifiedError {
 		if o = k.describeRefusal(o.code); ack.Reason != "" {

@@ -80,6 +80,7 @@ func (w *world) dialBroker(_ context.Context, _ *fsm.Cluster, n fsm.Node, _ []by
 	}
 	near, far := net.Pipe()
 	p := newPeer(w.t, near, 0)
+	p.node = n.Name
 	go p.readPackets(bufio.NewReader(p), func(r received) bool {
 		reply, handled := b.answerPacket(p, r)
 		if reply != nil {

@@ -78,7 +78,8 @@ func (k *link) readPublish(h packet.Header) error {
 		k.paused = false
 		k.progress++
 	}
-	if k.out.closed {
+	// The broker does not resend a message with QoS 0 that crosses the DISCONNECT of a move.
+	if k.out.closed && (!k.leaving || s.inbound.bytes >= queueBytes) {
 		return net.ErrClosed
 	}
 	l.chargeInbox(cost)
@@ -210,7 +211,11 @@ func (s *session) deliverMessages() {
 func (l *leg) deliverNext() bool {
 	s, next := l.session, l.inbox.first()
 	id := deriveID(l.slot, next.ID)
-	if next.QoS > 0 && (l.unacked >= legWindow || s.inbound.open[id].link != nil) {
+	if next.QoS > 0 && next.link.resent {
+		l.chargeInbox(-l.inbox.pop().cost)
+		return true
+	}
+	if next.QoS > 0 && (next.link == l.heldBack || l.unacked >= legWindow || s.inbound.open[id].link != nil) {
 		return false
 	}
 	if next.Retain && s.subs.changing { // brokers send the SUBACK first, and some clients rely on it
@@ -243,7 +248,9 @@ func (s *session) settleDelivery(id uint16) {
 	if r, ok := s.inbound.open[id]; ok {
 		delete(s.inbound.open, id)
 		r.link.leg.unacked--
-		r.send()
+		if r.send(); r.link.leg.heldBack != nil {
+			s.changed.Broadcast()
+		}
 		s.deliverMessages()
 	}
 }

@@ -39,7 +39,12 @@ func (d *dialer) listNodes(c *fsm.Cluster) []fsm.Node {
 	})
 	rank := func(n fsm.Node) uint64 {
 		r := uint64(crc32.ChecksumIEEE([]byte(d.leg.session.key.ClientID + string(n.Name))))
-		if n.State != fsm.NodeUp || n.Leaving() || n.ID == d.failed {
+		switch {
+		case n.State == fsm.NodeDown:
+			r += 3 << 32
+		case !takesSessions(n):
+			r += 2 << 32
+		case n.ID == d.failed:
 			r += 1 << 32
 		}
 		return r

@@ -93,6 +93,9 @@ func (s *session) finish() {
 		limit = s.srv.timers.hold
 	}
 	s.waitUntil(s.legsCtx, limit, s.isFlushed)
+	if e == endRemoved && s.expiry > 0 {
+		s.unsubscribeAll()
+	}
 	s.stopLegs()
 	if e.code != 0 {
 		c := &s.connect
@@ -131,11 +134,12 @@ func (l *leg) carriesWill() bool { return slices.Contains(l.session.willPlaces, 
 // publishOrphanedWill sends the will on any link if no broker holds it. The caller holds s.mu.
 func (s *session) publishOrphanedWill() {
 	will := s.connect.Will
+	works := func(l *leg) bool { return l.link != nil && !l.retired }
 	if !s.connect.HasWill || min(will.DelayInterval, s.findFinalExpiry()) > 0 ||
-		slices.ContainsFunc(s.legs, func(l *leg) bool { return l.link != nil && l.carriesWill() }) {
+		slices.ContainsFunc(s.legs, func(l *leg) bool { return works(l) && l.carriesWill() }) {
 		return
 	}
-	if i := slices.IndexFunc(s.legs, func(l *leg) bool { return l.link != nil }); i >= 0 {
+	if i := slices.IndexFunc(s.legs, works); i >= 0 {
 		properties, _ := packet.DecodeProperties(will.Properties, mqtt.CONNECT) // checked with the CONNECT
 		s.legs[i].link.sendUnwatched(packet.Publish{
 			Topic: will.Topic, Payload: will.Payload, QoS: min(will.QoS, 1), Retain: will.Retain,

@@ -11,6 +11,9 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
+// legPrefix begins the name of a leg in messages.
+const legPrefix = "broker "
+
 // leg is an application's session at one broker: a cluster whose nodes share messages, or a single node. It outlives
 // its connections, which are links. The session's lock guards it.
 type leg struct {
@@ -29,6 +32,7 @@ type leg struct {
 	failure string     // why there is no link
 	refusal *refusal   // the broker's answer to the last attempt, if it was about the application
 	warning string
+	retired bool // the tables no longer have its place, so it ends with its link
 
 	subscribed      bool // the broker's session has all filters, as far as is known
 	owesClean       bool // the broker may still have a session from before the clean start
@@ -37,6 +41,7 @@ type leg struct {
 	inbox      queue[delivery]
 	inboxBytes int
 	unacked    int       // deliveries that the application has not acknowledged
+	heldBack   *link     // its messages wait in the inbox until the next link shows whether the broker resends them
 	backlogged time.Time // when there were last many of those
 }
 
@@ -74,19 +79,15 @@ func (s *session) updateLegs(t *fsm.Topology) {
 	for _, l := range s.legs {
 		layout.Legs = append(layout.Legs, fsm.ApplicationLeg{Leg: l.place, Slot: l.slot})
 	}
-	layout.FollowLegs(places, maxLegs) // the status names the places that get no slot
-	s.legs = slices.DeleteFunc(s.legs, func(l *leg) bool {
-		if !slices.Contains(places, l.place) {
-			if l.stop != nil {
-				l.stop()
-			}
-			return true
-		}
-		if l.link != nil && l.link.isOutdated(t) {
+	s.retireLegs(places)
+	for _, l := range s.legs {
+		if l.retired {
+			places = append(places, l.place)
+		} else if l.link != nil && l.link.isOutdated(t) {
 			l.link.stop(errors.New("the node has left or has a new address"))
 		}
-		return false
-	})
+	}
+	layout.FollowLegs(places, maxLegs) // the status names the places that get no slot
 	for _, planned := range layout.Legs {
 		if s.findLeg(planned.Leg) == nil {
 			s.addLeg(planned.Leg, planned.Slot).owesClean = s.connect.CleanStart && !s.accepted
@@ -95,7 +96,7 @@ func (s *session) updateLegs(t *fsm.Topology) {
 	for _, l := range s.legs {
 		if l.stop == nil {
 			ctx, stop := context.WithCancel(s.legsCtx)
-			l.name, l.stop = "broker "+t.LegName(l.place), stop
+			l.name, l.stop = legPrefix+t.LegName(l.place), stop
 			s.running.Go(func() { l.keepConnected(ctx) })
 		}
 	}
@@ -141,6 +142,12 @@ func (l *leg) keepConnected(ctx context.Context) {
 			}
 			return
 		}
+		if l.dropIfRetired(err) {
+			return
+		}
+		if errors.Is(err, errMoving) {
+			continue
+		}
 		if l.noteFailure(err, wasAccepted) {
 			delay = 25 * retry // brokers ban clients that keep failing to log in
 		}
@@ -165,6 +172,7 @@ func (l *leg) noteFailure(err error, wasAccepted bool) (refused bool) {
 		s.log.Warn("application misses a broker", "broker", l.name, "error", err)
 	}
 	l.tried, l.failure = true, err.Error()
+	l.releaseHeldBack(false) // the session may never be resumed
 	if l.refusal, refused = errors.AsType[*refusal](err); refused && wasAccepted {
 		// Only the application can bring a new token.
 		s.end(&ending{"credentials", mqtt.CodeNotAuthorized, l.name + ": " + l.failure})

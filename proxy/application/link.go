@@ -49,6 +49,8 @@ type link struct {
 	caughtUp bool            // what the broker had queued has arrived
 	progress uint64          // counts PUBACKs and pauses
 	probe    queueProbe
+	leaving  bool // it takes no more publishes, because the session is about to move to another node
+	resent   bool // the next link gets the messages again that this one has held back
 }
 
 func newLink(l *leg, n fsm.Node, conn net.Conn, v mqtt.Version) *link {
@@ -108,6 +110,7 @@ func (k *link) serve(ctx context.Context) error {
 		_, _ = io.Copy(io.Discard, k.conn) // see closeGently
 	})
 	halves.Go(func() { k.probeQueue(ctx) })
+	halves.Go(func() { k.watchPlace(ctx) })
 	for pause(ctx, k.pingInterval) {
 		k.sendPing()
 	}
@@ -143,6 +146,7 @@ func (k *link) attach() {
 		l.at = k.node.ID
 	}
 	k.beginProbe()
+	l.releaseHeldBack(k.sessionPresent)
 	if !l.isFlapping() {
 		l.since = time.Now()
 	}
@@ -175,7 +179,7 @@ func (k *link) detach(why error) {
 		e.lost = true
 	}
 	switch {
-	case s.legsCtx.Err() == nil:
+	case s.legsCtx.Err() == nil || l.retired:
 		k.out.buffer = append(k.out.buffer, mqtt.ClientDisconnect(k.version)...)
 	case s.farewell.Code == mqtt.CodeSuccess || s.findEnding() == endDisconnect:
 		k.out.buffer = s.farewell.Append(k.out.buffer, k.version)

@@ -27,7 +27,8 @@ func isListed(list []string, name string) bool {
 	return slices.Contains(list, "*") || name != "" && slices.Contains(list, name)
 }
 
-// Options are the parts that a Server works with. All are required, except Listen.
+// Options are the parts that a Server works with. All are required, except Listen and those that
+// say otherwise.
 type Options struct {
 	Tables *fsm.Tables
 	Log    ReplicatedLog
@@ -38,6 +39,9 @@ type Options struct {
 	Detached func() bool
 	// Dial returns a connection to a node that is ready for a CONNECT. Its error is shown to operators.
 	Dial func(ctx context.Context, c *fsm.Cluster, n fsm.Node, proxyHeader []byte) (net.Conn, error)
+	// IsDeserted reports whether it is known that no device is connected at a leg, through any gateway.
+	// If it is nil, devices do not keep a leg that has left the tables.
+	IsDeserted func(context.Context, fsm.Leg) bool
 	// AskGateways calls [Server.AnswerClaim] on all gateways that answer before ctx ends.
 	AskGateways     func(ctx context.Context, c Claim) []Claim
 	ConnectWait     time.Duration // from accept to the complete CONNECT

@@ -18,11 +18,12 @@ import (
 
 // Server has the application listeners of one gateway and their sessions.
 type Server struct {
-	opts    Options
-	timers  timers
-	metrics *metrics
-	logRate *rate.Limiter // of the lines that clients can cause at will
-	mixUps  mixUps
+	opts     Options
+	timers   timers
+	metrics  *metrics
+	logRate  *rate.Limiter // of the lines that clients can cause at will
+	mixUps   mixUps
+	removals removals
 
 	ctx     context.Context // ends when all sockets must close at once
 	cancel  context.CancelFunc

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -27,6 +28,7 @@ type Status struct {
 // LegStatus describes an application's connection to one broker.
 type LegStatus struct {
 	Leg        fsm.Leg
+	Name       string // for people; the tables may no longer have it
 	Cluster    fsm.ClusterName
 	Node       fsm.NodeName // empty if one connection serves the whole cluster
 	Connected  bool
@@ -69,7 +71,16 @@ func (s *session) describe() Status {
 		c := t.ClusterByID(p.Cluster)
 		n, _ := c.Node(p.Node)
 		described.Leg, described.Cluster, described.Node = p, c.Name, n.Name
+		described.Name = t.LegName(p)
 		status.Legs = append(status.Legs, described)
+	}
+	for _, l := range s.legs {
+		if l.retired && l.link != nil {
+			described := l.describe()
+			described.Leg, described.Name, described.Problem = l.place, strings.TrimPrefix(l.name, legPrefix), ""
+			described.Warning = "the tables no longer have this broker; the leg ends when it has no devices and no messages"
+			status.Legs = append(status.Legs, described)
+		}
 	}
 	return status
 }

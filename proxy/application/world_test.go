@@ -34,6 +34,7 @@ type world struct {
 	cut        atomic.Bool // gateways cannot ask each other
 	peers      []*peer
 
+	devicesStay    atomic.Bool  // at brokers that have left the tables
 	retainedRoutes atomic.Int64 // routes that were asked for a retained message
 }
 
@@ -47,6 +48,7 @@ func runWorld(t *testing.T, test func(*testing.T, *world)) {
 			var err error
 			w.gateways[i], err = New(Options{
 				Tables: w.Tables.Tables, Log: w, Router: w, Dial: w.dialBroker, AskGateways: w.askGateways,
+				IsDeserted:  func(context.Context, fsm.Leg) bool { return !w.devicesStay.Load() },
 				ConnectWait: 30 * time.Second, ConnectTimeout: 10 * time.Second, MaxConnectBytes: 64 << 10,
 				Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
 			})
@@ -148,6 +150,7 @@ type peer struct {
 	got     chan received // closed with the connection
 	connect mqtt.Connect
 	connack mqtt.Connack
+	node    fsm.NodeName  // that the gateway has dialed
 	writing chan struct{} // waiting for the pipe's own mutex would stop the simulated clock
 }
 
