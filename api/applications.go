@@ -83,8 +83,10 @@ func (a *API) removeApplication(ctx context.Context, in *removeApplicationInput)
 	if in.DryRun { // nothing waits for an application without a record
 		infoFrom(ctx).outcome, out.Body = "dry_run", client.WriteResult{Assessment: &client.Assessment{Findings: []client.Finding{}}}
 	}
-	record := a.tables.Topology().Application(id)
+	var record *fsm.Application
 	if found.Body.Persistent {
+		a.catchUpBriefly(ctx)
+		record = a.tables.Topology().Application(id)
 		if out, err = a.change(ctx, &fsm.RemoveApplication{ID: id}, in.ChangeParams, 0, false); err != nil {
 			return nil, err
 		}
@@ -97,9 +99,9 @@ func (a *API) removeApplication(ctx context.Context, in *removeApplicationInput)
 		a.opts.Applications.DisconnectApplication(ctx, id)
 	} else if silent := confirming.DisconnectEverywhere(ctx, id); len(silent) > 0 {
 		return nil, newProblem(http.StatusServiceUnavailable, client.CodeUnreachable, "the application has no record now, "+
-			"but it may still be connected: no answer from gateway "+strings.Join(silent, ", "))
+			"but it may still be connected and subscribed: no answer from gateway "+strings.Join(silent, ", "))
 	}
-	if brokers, ok := a.opts.Applications.(unsubscribingApplications); ok && record != nil && found.Body.Persistent {
+	if brokers, ok := a.opts.Applications.(unsubscribingApplications); ok && record != nil {
 		// Nobody can repeat this step, because the record is gone.
 		if f := brokers.UnsubscribeRemoved(context.WithoutCancel(ctx), record); f != nil {
 			out.Body.Assessment = cmp.Or(out.Body.Assessment, &client.Assessment{})

@@ -5,6 +5,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/applications"
 	"github.com/turnout-mqtt/turnout/node/internal/assess"
 )
 
@@ -13,6 +14,7 @@ func (n *Node) newAssessor() *assess.Assessor {
 	return assess.New(assess.Options{
 		Tables: n.tables, CountSessions: n.fleet.CountSessions, FindConnected: n.findConnected,
 		IsRunning: n.locator.IsRunning, TryChannel: n.tryChannel, ListApplications: n.listAllApplications,
+		PredictRemoval: applications.PredictRemoval,
 	})
 }
 

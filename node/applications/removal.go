@@ -13,8 +13,8 @@ import (
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 )
 
-// KindSessionsStay is the kind of the finding for brokers that keep the subscriptions of a removed application.
-const KindSessionsStay = "application_sessions_stay"
+// kindSessionsStay is the kind of the finding for brokers that keep the subscriptions of a removed application.
+const kindSessionsStay = "application_sessions_stay"
 
 const (
 	unsubscribeWait = 5 * time.Second // for all brokers
@@ -84,8 +84,8 @@ func describeStayingSessions(topo *fsm.Topology, record *fsm.Application, legs [
 		return nil
 	}
 	f := &client.Finding{
-		Kind: KindSessionsStay, Severity: client.SeverityWarning, Count: len(legs),
-		Remedy: "connect once to the application listener with its client ID, its credentials and a clean start",
+		Kind: kindSessionsStay, Severity: client.SeverityWarning, Count: len(legs),
+		Remedy: "connect once to the application listener with its client ID, its credentials and a clean session",
 	}
 	effect, brokers := "go on queueing its messages", "1 broker"
 	if slices.ContainsFunc(record.Filters, func(f fsm.ApplicationFilter) bool { return isShared(f.Filter) }) {

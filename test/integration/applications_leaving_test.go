@@ -3,9 +3,11 @@
 package integration
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -64,14 +66,41 @@ func (w *world) removeWorkers() *harness.Device {
 	}
 	workers[1].Disconnect()
 	w.awaitOutput("away", "application", "show", "worker-1")
-	w.turnout("application", "remove", "worker-1", "--force")
-	w.turnout("application", "remove", "worker-2", "--force")
+	w.removeApplication("worker-1", client.WriteOptions{DryRun: true})
+	for _, id := range []string{"worker-1", "worker-2"} {
+		if brokers := w.removeApplication(id, client.WriteOptions{}); brokers != nil {
+			w.t.Errorf("%s stays at %v", id, brokers)
+		}
+	}
 	for id, want := range map[string]int{"worker-1": 2, "worker-2": 1} { // only the absent one needs the channel
 		if n := w.brokers["west"][0].seen(w.t, id); n != want {
 			w.t.Errorf("%d connections as %s, want %d", n, id, want)
 		}
 	}
 	return workers[0]
+}
+
+// removeApplication returns the brokers that keep its subscriptions.
+func (w *world) removeApplication(clientID string, o client.WriteOptions) (brokers []string) {
+	w.t.Helper()
+	result, err := w.admin.RemoveApplication(w.ctx, w.findApplication(clientID).ID, o)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	for _, f := range cmp.Or(result.Assessment, &client.Assessment{}).Findings {
+		if f.Kind == "application_sessions_stay" {
+			brokers = append(brokers, f.Examples...)
+		}
+	}
+	return brokers
+}
+
+func (w *world) findApplication(clientID string) client.Application {
+	list, _ := w.admin.Applications(w.ctx)
+	if i := slices.IndexFunc(list.Items, func(a client.Application) bool { return a.ClientID == clientID }); i >= 0 {
+		return list.Items[i]
+	}
+	return client.Application{}
 }
 
 // drainUnderLoad drains the node that has an application's session. Two ports of one Mosquitto stand for two nodes.
@@ -96,12 +125,7 @@ func (w *world) drainUnderLoad() {
 	backend := w.connectApplication("billing", 5, 0, "devices/direct/up")
 	w.awaitLegs("billing", 5)
 	findNode := func() string {
-		list, _ := w.admin.Applications(w.ctx)
-		i := slices.IndexFunc(list.Items, func(a client.Application) bool { return a.ClientID == "billing" })
-		if i < 0 || len(list.Items[i].Nodes) != 1 {
-			return ""
-		}
-		return list.Items[i].Nodes[0][len("north/"):]
+		return strings.TrimPrefix(strings.Join(w.findApplication("billing").Nodes, ""), "north/")
 	}
 	first := findNode()
 	device := w.connectPaho(harness.DeviceOptions{Address: loopback(ports[0]), ClientID: "direct"})
@@ -128,6 +152,14 @@ func (w *world) drainUnderLoad() {
 	seen, _ := server.ClientsSeen()
 	if n := len(slices.DeleteFunc(seen, func(id string) bool { return id != "billing" })); n != 2 {
 		w.t.Errorf("%d connections of the application", n)
+	}
+
+	backend.Disconnect() // north has no channel
+	w.awaitOutput("away", "application", "show", "billing")
+	for _, o := range []client.WriteOptions{{DryRun: true}, {}} {
+		if brokers := w.removeApplication("billing", o); !slices.Equal(brokers, []string{"north"}) {
+			w.t.Errorf("%+v: the subscriptions stay at %v", o, brokers)
+		}
 	}
 }
 

@@ -224,5 +224,11 @@ func (t *Tally) reportRemovedApplication(ctx context.Context, id fsm.Application
 				"may wait at the brokers, and no other member of a $share group will get them",
 				"connect the application first, and let it catch up"), a.asGroup())
 		}
+		// The removal itself reports what really stays.
+		if predict := t.assessor.o.PredictRemoval; a.id == id && a.live == nil && t.DryRun && predict != nil {
+			if f := predict(t.before.topo, a.record); f != nil {
+				t.predicted = append(t.predicted, *f)
+			}
+		}
 	}
 }

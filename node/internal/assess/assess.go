@@ -20,6 +20,8 @@ type Options struct {
 	IsRunning func(fsm.GatewayID) bool
 	// TryChannel logs in at a node as its cluster's channel. An error means that nothing was found out.
 	TryChannel func(context.Context, *fsm.Cluster, fsm.Node) (problems []string, err error)
+	// PredictRemoval names the brokers at which the removal of an absent application cannot unsubscribe, or returns nil.
+	PredictRemoval func(*fsm.Topology, *fsm.Application) *client.Finding
 }
 
 // maxScans is how many passes over all device records may run at once. Devices need the processors more.

@@ -20,6 +20,7 @@ type Tally struct {
 	assessor      *Assessor
 	before, after *routing
 	report        report
+	predicted     []client.Finding // worded by the part that will carry the change out
 	paths         map[path]*pathCount
 	abandoned     map[fsm.Place]*abandonedCount
 	arrivals      map[fsm.Leg]bool // legs of the later topology that get devices
@@ -228,7 +229,7 @@ func (t *Tally) Finish(ctx context.Context) *client.Assessment {
 	t.reportSessions(ctx)
 	t.reportTopics()
 	t.reportApplications(ctx)
-	return &client.Assessment{Relocations: t.listRelocations(), Findings: t.report.listFindings()}
+	return &client.Assessment{Relocations: t.listRelocations(), Findings: append(t.report.listFindings(), t.predicted...)}
 }
 
 func (t *Tally) listRelocations() (list []client.Relocation) {
