@@ -109,13 +109,14 @@ func (r *retirement) isOver(k *link) bool {
 // retireLegs handles the legs that are not among the places of the tables. Those with a link keep it and their slot,
 // as long as slots are left. All others end: a broker that the tables do not list gets no credentials. The caller
 // holds s.mu.
-func (s *session) retireLegs(places []fsm.Leg) {
+func (s *session) retireLegs(t *fsm.Topology, places []fsm.Leg) {
 	room := maxLegs - len(places)
 	s.legs = slices.DeleteFunc(s.legs, func(l *leg) bool {
 		if l.retired = !slices.Contains(places, l.place); !l.retired {
 			return false
 		}
-		if l.link != nil && room > 0 {
+		// A new leg to the same broker takes the session over, and the broker might publish the will for that.
+		if l.link != nil && room > 0 && !(l.carriesWill() && s.listsAddress(t, l.link.node.Address)) {
 			room--
 			return false
 		}
@@ -123,6 +124,14 @@ func (s *session) retireLegs(places []fsm.Leg) {
 			l.stop()
 		}
 		return true
+	})
+}
+
+// listsAddress reports whether a cluster of the listener has a node with this address.
+func (s *session) listsAddress(t *fsm.Topology, address string) bool {
+	return slices.ContainsFunc(t.Clusters, func(c *fsm.Cluster) bool {
+		return c.Name.In(s.listener.Clusters) &&
+			slices.ContainsFunc(c.Nodes, func(n fsm.Node) bool { return n.Address == address })
 	})
 }
 

@@ -161,13 +161,27 @@ func TestRemovedBrokerThatFreezesIsNotCalledEmpty(t *testing.T) {
 func TestRemovedBrokerWithOtherPublishersIsLeft(t *testing.T) {
 	runWorld(t, func(t *testing.T, w *world) {
 		south := w.addBroker("south", behaviour{})
-		w.connect(0, 0)
+		app := w.connect(0, 0)
 		w.Write(&fsm.RemoveCluster{Name: "south"})
-		for range calmChecks * 3 {
-			south.link().publish(0, "weather", "fine")
-			pass(500 * time.Millisecond)
+		n := 1
+		for ; n < 2*calmChecks && len(w.gateways[0].Statuses()[0].Legs) == 3; n++ {
+			sendNumbers(south.link(), n, n)
+			takeNumbers(app, n, n)
+			pass(time.Second)
 		}
-		south.link().expectDisconnect(0)
+		wantEqual(t, "messages", n-1, calmChecks)
+	})
+}
+
+func TestRenamedNodePublishesNoWill(t *testing.T) {
+	runWorld(t, func(t *testing.T, w *world) {
+		w.connect(0, 0, persistent, withWill)
+		old := w.west.link()
+		w.addNode("west", behaviour{}) // otherwise the takeover and the DISCONNECT would race
+		renamed := fsm.NodeChange{Name: "new", Address: "west:1883", State: fsm.NodeUp}
+		w.Write(&fsm.UpdateNodes{Cluster: "west", Remove: []fsm.NodeName{"west"}, Upsert: []fsm.NodeChange{renamed}})
+		w.devicesStay.Store(true)
+		old.expectDisconnect(0)
 	})
 }
 

@@ -79,7 +79,7 @@ func (s *session) updateLegs(t *fsm.Topology) {
 	for _, l := range s.legs {
 		layout.Legs = append(layout.Legs, fsm.ApplicationLeg{Leg: l.place, Slot: l.slot})
 	}
-	s.retireLegs(places)
+	s.retireLegs(t, places)
 	for _, l := range s.legs {
 		if l.retired {
 			places = append(places, l.place)
