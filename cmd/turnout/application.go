@@ -134,17 +134,16 @@ cluster's channel. The command names the brokers at which that fails. Its sessio
 
 The application may connect again, and then starts a new session. If it is to use a broker directly, remove it first.`,
 	}
-	w := addWriteFlags(c)
+	w := addChangeFlags(c, "")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		id, err := findApplication(ctx, cl, args[0])
 		if err != nil {
 			return err
 		}
-		res, err := cl.RemoveApplication(ctx, id, w.options())
-		if err != nil {
-			return err
-		}
-		return a.printWrite(res, "application "+cell(args[0])+" removed")
+		done := "application " + cell(args[0]) + " removed"
+		return a.runWrite(ctx, w, done, func(o client.WriteOptions) (client.WriteResult, error) {
+			return cl.RemoveApplication(ctx, id, o)
+		})
 	})
 }
 

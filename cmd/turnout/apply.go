@@ -58,12 +58,10 @@ static nodes and rules are removed only with --prune.`,
 	var o client.ApplyOptions
 	f := c.Flags()
 	names := f.StringArrayP("file", "f", nil, "the `FILE` to apply; - is standard input")
-	f.BoolVar(&o.DryRun, "dry-run", false, "write nothing, and print the differences")
 	f.BoolVar(&o.Prune, "prune", false, "remove the clusters, static nodes and rules that the file's sections lack")
-	f.BoolVar(&o.Force, "force", false, "store clusters without testing them, and rules that look like mistakes")
 	f.BoolVar(&o.ChangeRing, "change-ring", false, "also replace the ring that a rebalance gives a cluster")
 	changeIdentity := f.Bool("change-identity", false, "change the identity template although devices are recorded")
-	w := addWriteFlags(c)
+	w := addChangeFlags(c, "also store clusters without testing them, and rules that look like mistakes")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {
 		if len(*names) != 1 {
 			return usageError("needs exactly one -f FILE")
@@ -78,14 +76,22 @@ static nodes and rules are removed only with --prune.`,
 		if s := file.Fleet.Settings; s != nil {
 			s.Force = *changeIdentity
 		}
-		res, err := a.previewFleet(ctx, cl, file, o)
-		if err == nil && !o.DryRun && len(res.Changes) > 0 {
-			res, err = cl.ApplyFleet(ctx, file.Fleet, o, w.options())
-		}
+		o.Force, w.input = w.force, (*names)[0]
+		preview, err := a.previewFleet(ctx, cl, file, o)
 		if err != nil {
 			return locateInFleet(file, err)
 		}
-		return a.printFleetResult(res, o.DryRun)
+		return locateInFleet(file, runChange(ctx, a, w, assessedChange[client.FleetResult]{
+			send: func(write client.WriteOptions) (client.FleetResult, error) {
+				if write.DryRun || len(preview.Changes) == 0 {
+					return preview, nil
+				}
+				return cl.ApplyFleet(ctx, file.Fleet, o, write)
+			},
+			assessment:  func(res client.FleetResult) *client.Assessment { return res.Assessment },
+			printDryRun: func(res client.FleetResult) error { return a.printFleetResult(res, true) },
+			printResult: func(res client.FleetResult) error { return a.printFleetResult(res, false) },
+		}))
 	})
 }
 

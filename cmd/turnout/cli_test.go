@@ -36,7 +36,7 @@ func TestMisuse(t *testing.T) {
 		{[]string{"device", "list", "pump"}, `turnout: device list: unexpected argument "pump"; use --contains or --prefix or --cluster; usage: turnout device list [flags]`},
 		{[]string{"cluster", "list", "--limit", "0"}, "--limit must be at least 1"},
 		{[]string{"gateway", "list", "--limit", "3", "--all"}, "[all limit] were all set"},
-		{[]string{"cluster", "node"}, "turnout: cluster node: must be followed by one of: list, drain, undrain, remove"},
+		{[]string{"cluster", "node"}, "turnout: cluster node: must be followed by one of: list, show, drain, undrain, remove"},
 		{[]string{"cluster", "add"}, "turnout: cluster add: accepts 1 arg(s), received 0; usage: turnout cluster add NAME [flags]"},
 		{[]string{"cluster", "add", "x", "--driver", "hivemq"}, `--driver" flag: must be emqx or emqx4 or rabbitmq or vernemq or dns or static`},
 		{[]string{"cluster", "add", "x", "--node", "a"}, "--node must be NAME=HOST:PORT"},

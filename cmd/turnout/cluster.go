@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,8 +51,7 @@ a test. A broker that is not up yet is only a warning. So is a channel that cann
 		Args: cobra.ExactArgs(1),
 	}
 	k := addClusterFlags(c)
-	force := addForceFlag(c)
-	w := addWriteFlags(c)
+	w := addChangeFlags(c, forceClusterUsage)
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		var spec client.ClusterSpec
 		if k.driver == "" && len(k.urls) == 0 && len(k.nodes) > 0 {
@@ -60,18 +60,16 @@ a test. A broker that is not up yet is only a warning. So is a channel that cann
 		if err := k.layOver(&spec, c.Flags().Changed); err != nil {
 			return err
 		}
-		if !*force {
+		if !w.force {
 			if err := a.checkSpec(ctx, c, cl, args[0], &spec); err != nil {
 				return err
 			}
 		}
-		o := w.options()
-		o.IfNoneMatch = true
-		res, err := cl.PutCluster(ctx, args[0], spec, o)
-		if err != nil {
-			return nameFlags(c, err)
-		}
-		return a.printWrite(res, fmt.Sprintf("cluster %s added", cell(args[0])))
+		done := fmt.Sprintf("cluster %s added", cell(args[0]))
+		return nameFlags(c, a.runWrite(ctx, w, done, func(o client.WriteOptions) (client.WriteResult, error) {
+			o.IfNoneMatch = true
+			return cl.PutCluster(ctx, args[0], spec, o)
+		}))
 	})
 }
 
@@ -89,8 +87,7 @@ changes one address. The change is refused if somebody else changed the cluster 
 	k := addClusterFlags(c)
 	var gone []string
 	c.Flags().StringArrayVar(&gone, "remove-node", nil, "`NAME` of a node whose address is deleted; with driver static the node leaves the cluster; may be repeated")
-	force := addForceFlag(c)
-	w := addWriteFlags(c)
+	w := addChangeFlags(c, forceClusterUsage)
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		cluster, err := cl.Cluster(ctx, args[0])
 		if err != nil {
@@ -106,18 +103,16 @@ changes one address. The change is refused if somebody else changed the cluster 
 		if err := k.layOver(&spec, c.Flags().Changed); err != nil {
 			return err
 		}
-		if !*force {
+		if !w.force {
 			if err := a.checkSpec(ctx, c, cl, args[0], &spec); err != nil {
 				return err
 			}
 		}
-		o := w.options()
-		o.IfMatch = cluster.Version
-		res, err := cl.PutCluster(ctx, args[0], spec, o)
-		if err != nil {
-			return nameFlags(c, err)
-		}
-		return a.printWrite(res, fmt.Sprintf("cluster %s changed", cell(args[0])))
+		done := fmt.Sprintf("cluster %s changed", cell(args[0]))
+		return nameFlags(c, a.runWrite(ctx, w, done, func(o client.WriteOptions) (client.WriteResult, error) {
+			o.IfMatch = cluster.Version
+			return cl.PutCluster(ctx, args[0], spec, o)
+		}))
 	})
 }
 
@@ -220,26 +215,40 @@ func (a *app) clusterList() *cobra.Command {
 func (a *app) clusterShow() *cobra.Command {
 	c := &cobra.Command{
 		Use: "show NAME", Short: "Show a broker cluster with its nodes", Args: cobra.ExactArgs(1),
-		Long:              "Show a broker cluster with its nodes. With --output json the nodes are missing; `turnout cluster node list` prints them.",
+		Long: `Show a broker cluster with its nodes, and whether it is safe to stop all of its brokers. If the gateway cannot find
+out, the answer is "unknown".
+
+With --output json the nodes are missing; turnout cluster node list prints them. The answer is there only with --check.`,
+		Example: `  turnout cluster show west
+  until turnout cluster show west --check; do sleep 10; done`,
 		ValidArgsFunction: a.completeCluster(0),
 	}
+	check := addCheckFlag(c, "all brokers of the cluster")
 	return a.readCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		cluster, err := cl.Cluster(ctx, args[0])
 		if err != nil {
 			return err
 		}
-		if a.output == outputJSON {
+		if a.output == outputJSON && !*check {
 			return a.printJSON(cluster)
+		}
+		answer := a.checkStopForShow(ctx, cl, args[0], "", *check)
+		if a.output == outputJSON {
+			return cmp.Or(a.printJSON(struct {
+				client.Cluster
+				StopCheck stopAnswer `json:"stop_check"`
+			}{cluster, answer}), answer.verdict(*check))
 		}
 		nodes, err := cl.Nodes(ctx, args[0])
 		if err != nil {
 			return err
 		}
-		if err := a.printFields(clusterFields(cluster)); err != nil {
+		if err := cmp.Or(a.printFields(clusterFields(cluster)), answer.print(a.stdout)); err != nil {
 			return err
 		}
 		fmt.Fprintln(a.stdout)
-		return a.printNodes("cluster show", countNodes(args[0], nodes, a.countSessions(ctx, cl, "cluster show")), a.nodeFailures(ctx, cl, args[0], nodes))
+		counted := countNodes(args[0], nodes, a.countSessions(ctx, cl, "cluster show"))
+		return cmp.Or(a.printNodes("cluster show", counted, a.nodeFailures(ctx, cl, args[0], nodes)), answer.verdict(*check))
 	})
 }
 
@@ -280,18 +289,12 @@ func (a *app) clusterRemove() *cobra.Command {
 		Use: "remove NAME", Short: "Remove a broker cluster; refused while a device or the policy uses it", Args: cobra.ExactArgs(1),
 		ValidArgsFunction: a.completeCluster(0),
 	}
-	w := addWriteFlags(c)
-	force := c.Flags().Bool("force", false, "also if sessions wait there to be carried; their messages are lost")
+	w := addChangeFlags(c, "")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
-		remove := cl.DeleteCluster
-		if *force {
-			remove = cl.ForceDeleteCluster
-		}
-		res, err := remove(ctx, args[0], w.options())
-		if err != nil {
-			return withMove(ctx, cl, args[0], err)
-		}
-		return a.printWrite(res, fmt.Sprintf("cluster %s removed", cell(args[0])))
+		done := fmt.Sprintf("cluster %s removed", cell(args[0]))
+		return withMove(ctx, cl, args[0], a.runWrite(ctx, w, done, func(o client.WriteOptions) (client.WriteResult, error) {
+			return cl.DeleteCluster(ctx, args[0], o)
+		}))
 	})
 }
 

@@ -64,9 +64,7 @@ func nameFlags(c *cobra.Command, err error) error {
 	return err
 }
 
-func addForceFlag(c *cobra.Command) *bool {
-	return c.Flags().Bool("force", false, "store the settings without testing them")
-}
+const forceClusterUsage = "also store the settings without testing them"
 
 // checkSpec has the gateway test the settings and choose a missing driver.
 // What may pass is a warning; what cannot work is an error.

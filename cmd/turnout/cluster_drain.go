@@ -20,16 +20,22 @@ func (a *app) nodeDrain() *cobra.Command {
 		Long: `Drain a node, for example before maintenance. It gets no new devices, and its devices move to other nodes when they reconnect. With --close, the
 gateways also end the sessions on the node, so that the devices reconnect now. Devices that are pinned to the node stay.
 
-Nothing is closed while no other node of the cluster is up, while EMQX itself evacuates the node, or while closing is stopped in the settings.`,
-		Example: `  turnout cluster node drain west w2 --close disconnect --rate 50 --follow
+Nothing is closed while no other node of the cluster is up, while EMQX itself evacuates the node, or while closing is stopped in the settings.
+
+A node without connected devices may still hold sessions of sleeping devices and queues of applications. So --follow ends
+with the answer to "is it safe to stop the node?", and exits with 0 either way. Scripts test the answer with
+turnout cluster node show --check.`,
+		Example: `  turnout cluster node drain west w2 --dry-run
+  turnout cluster node drain west w2 --close disconnect --rate 50 --follow
   turnout cluster node undrain west w2`,
 	}
 	f := c.Flags()
 	choiceFlag(c, &order.Mode, "close", "", "what happens to the sessions on the node: next_connect leaves them until the device reconnects (default for a new drain), "+
 		"close ends them and the node publishes the will, disconnect ends them without the will", "next_connect", "close", "disconnect")
 	f.Uint32Var(&order.PerSecond, "rate", 0, "maximum `NUMBER` of sessions that all gateways together close per second; 0 means the rate of the settings, which is never exceeded")
-	f.BoolVar(&follow, "follow", false, "show how many sessions remain, until there are none")
-	w := addWriteFlags(c)
+	f.BoolVar(&follow, "follow", false, "show how many sessions remain, until there are none; then say whether it is safe to stop the node")
+	w := addChangeFlags(c, "")
+	c.MarkFlagsMutuallyExclusive("dry-run", "follow")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		draining := true
 		patch := client.NodePatch{Draining: &draining}
@@ -42,11 +48,11 @@ Nothing is closed while no other node of the cluster is up, while EMQX itself ev
 		if f.Changed("rate") && order.PerSecond == 0 {
 			return usageError("--rate must be at least 1; without it, the rate of the settings counts")
 		}
-		res, err := cl.PatchNode(ctx, args[0], args[1], patch, w.options())
-		if err != nil {
-			return err
-		}
-		if err := a.printWrite(res, fmt.Sprintf("node %s of cluster %s is draining", cell(args[1]), cell(args[0]))); err != nil {
+		done := fmt.Sprintf("node %s of cluster %s is draining", cell(args[1]), cell(args[0]))
+		err := a.runWrite(ctx, w, done, func(o client.WriteOptions) (client.WriteResult, error) {
+			return cl.PatchNode(ctx, args[0], args[1], patch, o)
+		})
+		if err != nil || w.dry {
 			return err
 		}
 		if follow {
@@ -64,7 +70,7 @@ Nothing is closed while no other node of the cluster is up, while EMQX itself ev
 // drainPatience is how many times the number of sessions may be the same before pins are looked for.
 const drainPatience = 5
 
-// followDrain shows how many sessions are left on a node, and returns when there are none.
+// followDrain shows how many sessions are left on a node, and ends with whether it is safe to stop it.
 func (a *app) followDrain(ctx context.Context, cl *client.Client, cluster, node string) error {
 	first, last, same := -1, -1, 0 // numbers of sessions, and how many times the last one was seen again
 	var began time.Time
@@ -112,10 +118,19 @@ func (a *app) followDrain(ctx context.Context, cl *client.Client, cluster, node 
 		}
 		return false, nil
 	})
-	if err == nil && a.output != outputJSON {
-		_, err = fmt.Fprintf(a.stdout, "node %s of cluster %s is empty\n", cell(node), cell(cluster))
+	if err != nil {
+		return err
 	}
-	return err
+	answer := a.awaitSafeStop(ctx, cl, "cluster node drain", cluster, node)
+	if a.output == outputJSON { // standard output has the one object of the write
+		return answer.print(a.stderr)
+	}
+	state := "has no connected devices"
+	if answer.Safe || answer.tooOld {
+		state = "is empty"
+	}
+	fmt.Fprintf(a.stdout, "node %s of cluster %s %s\n", cell(node), cell(cluster), state)
+	return answer.print(a.stdout)
 }
 
 // pinnedTo returns an error if the sessions on a node stay because their devices are pinned to it. It looks at one page of them.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -12,6 +13,7 @@ import (
 func (a *app) clusterNodeCommand() *cobra.Command {
 	return group("node", "Nodes of a broker cluster",
 		a.nodeList(),
+		a.nodeShow(),
 		a.nodeDrain(),
 		a.nodeWrite("undrain", "End the drain of a node: it gets new devices again", "is no longer draining",
 			func(ctx context.Context, cl *client.Client, cluster, node string, o client.WriteOptions) (client.WriteResult, error) {
@@ -41,6 +43,38 @@ func (a *app) nodeList() *cobra.Command {
 			return a.printJSON(items[countedNode]{list})
 		}
 		return a.printNodes("cluster node list", list, ownFailures(nodes))
+	})
+}
+
+func (a *app) nodeShow() *cobra.Command {
+	c := &cobra.Command{
+		Use: "show CLUSTER NODE", Short: "Show a node, and whether it is safe to stop its broker",
+		Args: cobra.ExactArgs(2), ValidArgsFunction: a.completeNode,
+		Long: `Show a node, and whether it is safe to stop its broker. It is safe if no device is connected there, and no session,
+retained message or queue of an application waits there. If the gateway cannot find out, the answer is "unknown".`,
+		Example: `  turnout cluster node show west w2
+  until turnout cluster node show west w2 --check; do sleep 10; done`,
+	}
+	check := addCheckFlag(c, "the node")
+	return a.readCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
+		node, err := cl.Node(ctx, args[0], args[1])
+		if err != nil {
+			return err
+		}
+		n := countedNode{node, a.countSessions(ctx, cl, "cluster node show").of(args[0], node.Name)}
+		answer := a.checkStopForShow(ctx, cl, args[0], args[1], *check)
+		if a.output == outputJSON {
+			return cmp.Or(a.printJSON(struct {
+				countedNode
+				StopCheck stopAnswer `json:"stop_check"`
+			}{n, answer}), answer.verdict(*check))
+		}
+		err = a.printFields([]field{
+			{"node", n.Name}, {"cluster", args[0]}, {"id", number(n.ID)}, {"address", n.Address}, {"state", n.State},
+			{"draining", yes(n.Draining)}, {"close", closeOrder(n.Close)}, {"held", n.Held},
+			{"sessions", optional(n.Sessions)}, {"problem", problemOf(n.Name, ownFailures([]client.Node{node}))},
+		})
+		return cmp.Or(err, answer.print(a.stdout), answer.verdict(*check))
 	})
 }
 
@@ -74,12 +108,11 @@ func (a *app) nodeWrite(verb, short, done string,
 	write func(ctx context.Context, cl *client.Client, cluster, node string, o client.WriteOptions) (client.WriteResult, error),
 ) *cobra.Command {
 	c := &cobra.Command{Use: verb + " CLUSTER NODE", Short: short, Args: cobra.ExactArgs(2), ValidArgsFunction: a.completeNode}
-	w := addWriteFlags(c)
+	w := addChangeFlags(c, "")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
-		res, err := write(ctx, cl, args[0], args[1], w.options())
-		if err != nil {
-			return err
-		}
-		return a.printWrite(res, fmt.Sprintf("node %s of cluster %s %s", cell(args[1]), cell(args[0]), done))
+		done := fmt.Sprintf("node %s of cluster %s %s", cell(args[1]), cell(args[0]), done)
+		return a.runWrite(ctx, w, done, func(o client.WriteOptions) (client.WriteResult, error) {
+			return write(ctx, cl, args[0], args[1], o)
+		})
 	})
 }

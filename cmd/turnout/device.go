@@ -31,7 +31,7 @@ func (a *app) deviceAssign() *cobra.Command {
 	c.Flags().StringVar(&pin, "pin", "", "pin the device to this `NODE` of the cluster; an empty name removes the pin")
 	c.Flags().BoolVar(&strict, "strict", false, "refuse the device while its pinned node is unavailable, instead of using another node")
 	k := addCloseFlags(c)
-	w := addWriteFlags(c)
+	w := addChangeFlags(c, "")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		order, err := k.order(c.Flags().Changed)
 		if err != nil {
@@ -44,11 +44,10 @@ func (a *app) deviceAssign() *cobra.Command {
 		if c.Flags().Changed("strict") {
 			patch.PinStrict = &strict
 		}
-		res, err := cl.PatchDevice(ctx, args[0], patch, w.options())
-		if err != nil {
-			return err
-		}
-		return a.printWrite(res, fmt.Sprintf("device %s assigned to %s", cell(args[0]), cell(args[1])))
+		done := fmt.Sprintf("device %s assigned to %s", cell(args[0]), cell(args[1]))
+		return a.runWrite(ctx, w, done, func(o client.WriteOptions) (client.WriteResult, error) {
+			return cl.PatchDevice(ctx, args[0], patch, o)
+		})
 	})
 }
 
@@ -59,7 +58,7 @@ func (a *app) deviceBlock(verb, short string, blocked bool) *cobra.Command {
 		k = addCloseFlags(c)
 	}
 	s := a.addSelection(c, cobra.NoArgs)
-	w := addWriteFlags(c)
+	w := addChangeFlags(c, "")
 	// Unblocking reads the record first, and the write needs a leader anyway.
 	c.PreRun = func(*cobra.Command, []string) { a.conn.consistent = !blocked }
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
@@ -68,22 +67,23 @@ func (a *app) deviceBlock(verb, short string, blocked bool) *cobra.Command {
 			return err
 		}
 		if s.many() {
-			return a.blockMany(ctx, cl, s, blocked, order, w.options())
+			return a.blockMany(ctx, cl, s, blocked, order, w)
 		}
-		o := w.options()
+		var version uint64
 		if !blocked { // a mistyped key must not make a record and leave the device blocked
 			d, err := cl.Device(ctx, args[0])
 			if err != nil {
 				return err
 			}
-			o.IfMatch = d.Version
+			version = d.Version
 		}
 		known := !blocked || a.hasRecord(ctx, cl, args[0])
-		res, err := cl.PatchDevice(ctx, args[0], client.DevicePatch{Blocked: &blocked, Close: order}, o)
-		if err != nil {
-			return err
-		}
-		if err := a.printWrite(res, fmt.Sprintf("device %s %sed", cell(args[0]), verb)); err != nil || !blocked {
+		done := fmt.Sprintf("device %s %sed", cell(args[0]), verb)
+		err = a.runWrite(ctx, w, done, func(o client.WriteOptions) (client.WriteResult, error) {
+			o.IfMatch = version
+			return cl.PatchDevice(ctx, args[0], client.DevicePatch{Blocked: &blocked, Close: order}, o)
+		})
+		if err != nil || !blocked || w.dry {
 			return err
 		}
 		a.noteBlocked(ctx, cl, args[0], known, order)

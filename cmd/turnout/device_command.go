@@ -31,16 +31,18 @@ With --prefix, --cluster or --file, print one line for each device. The exit cod
   turnout device command --prefix meter- --payload reboot --id reboot-7 --rate 500 --yes`,
 	}
 	k, s, f := addCommandFlags(c), a.addSelection(c, cobra.NoArgs), c.Flags()
-	f.Lookup("dry-run").Usage = "with --file, --prefix or --cluster: send nothing, and show where each command would go"
+	dry := f.Bool("dry-run", false, "with --file, --prefix or --cluster: send nothing, and show where each command would go")
 	rate := f.Uint32("rate", 0, "at most this many `COMMANDS` per second (default: as fast as the brokers take them)")
 	sure := f.Bool("yes", false, "send to all devices that --prefix or --cluster selects")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		switch {
+		case *dry && !s.many():
+			return usageError("--dry-run needs --file, --prefix or --cluster")
 		case f.Changed("rate") && (!s.many() || *rate == 0):
 			return usageError("--rate must be at least 1, and needs --file, --prefix or --cluster")
 		case s.file == "-" && k.file == "-":
 			return usageError("--file and --payload-file cannot both read standard input")
-		case s.many() && s.file == "" && !*sure && !s.dry:
+		case s.many() && s.file == "" && !*sure && !*dry:
 			return usageError("this sends to every matching device; see which with --dry-run, then confirm with --yes")
 		}
 		cmd, err := k.buildCommand(a, f.Changed)
@@ -49,7 +51,7 @@ With --prefix, --cluster or --file, print one line for each device. The exit cod
 		}
 		if s.many() {
 			batch := client.CommandBatch{Command: cmd, Prefix: s.match.Prefix, Cluster: s.match.Cluster, Rate: *rate}
-			return a.commandMany(ctx, cl, s, batch)
+			return a.commandMany(ctx, cl, s, batch, *dry)
 		}
 		res, err := cl.SendCommand(ctx, args[0], cmd)
 		if err != nil {

@@ -16,7 +16,7 @@ import (
 )
 
 // commandMany sends a batch to a selection, and prints a line for each device.
-func (a *app) commandMany(ctx context.Context, cl *client.Client, s *selection, batch client.CommandBatch) error {
+func (a *app) commandMany(ctx context.Context, cl *client.Client, s *selection, batch client.CommandBatch, dry bool) error {
 	var devices iter.Seq2[client.BatchDevice, error]
 	if s.file != "" {
 		keys, err := a.openKeys(ctx, cl, s.file, &s.form)
@@ -27,11 +27,11 @@ func (a *app) commandMany(ctx context.Context, cl *client.Client, s *selection, 
 		devices = keys.eachDistinctKey
 	}
 	send := cl.SendCommands
-	if s.dry {
+	if dry {
 		send = cl.PreviewCommands
 	}
 	report := &batchReport{
-		a: a, batch: batch, dry: s.dry, progress: a.newProgress("device command"), shares: terminalColumns(a.stdout) > 0,
+		a: a, batch: batch, dry: dry, progress: a.newProgress("device command"), shares: terminalColumns(a.stdout) > 0,
 	}
 	defer report.progress.end()
 	for event, err := range send(ctx, batch, devices) {
@@ -47,7 +47,7 @@ func (a *app) commandMany(ctx context.Context, cl *client.Client, s *selection, 
 		return errors.New("no device record matches; nothing was sent")
 	case report.failed == 0:
 		return nil
-	case s.dry:
+	case dry:
 		return fmt.Errorf("%d of %s would be rejected", report.failed, counted(report.done, "command"))
 	case batch.Command.WaitReply != "":
 		return fmt.Errorf("no reply from %d of %s", report.failed, counted(report.done, "device"))

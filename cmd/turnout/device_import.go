@@ -46,7 +46,7 @@ func separator(text string) (rune, error) {
 
 func (a *app) deviceImport() *cobra.Command {
 	var form listFlags
-	var dry, skip bool
+	var skip bool
 	c := &cobra.Command{
 		Use: "import FILE|-", Short: "Import devices from CSV, .xlsx or JSON", Args: cobra.ExactArgs(1),
 		Long: `Import devices from a file, or from standard input if FILE is "-". The file is CSV with a header of the columns key, cluster, pin, pin_strict and
@@ -70,9 +70,8 @@ The gateway commits the lines in batches. If it loses its leader meanwhile, the 
 	form.add(c)
 	cluster := c.Flags().String("cluster", "", "assign the rows that name no cluster to this `CLUSTER`")
 	registerClusterFlag(a, c)
-	c.Flags().BoolVar(&dry, "dry-run", false, "write nothing, and show what would change")
 	c.Flags().BoolVar(&skip, "skip-rejected", false, "write the other rows although some are rejected, and ignore mistyped columns")
-	w := addWriteFlags(c)
+	w := addAssessmentFlags(c)
 	c.PreRun = func(*cobra.Command, []string) { a.conn.consistent = true } // a cluster may have been added a moment ago
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		options, err := form.options()
@@ -97,30 +96,48 @@ The gateway commits the lines in batches. If it loses its leader meanwhile, the 
 		defer closeList()
 		if len(report.Problems) > 0 {
 			a.printProblems(report.Problems, report.More)
-			if !skip && !dry {
+			if !skip && !w.dry {
 				return listRefused(len(report.Problems) + report.More)
 			}
 		}
 		if report.Devices+report.Rejected == 0 {
 			fmt.Fprintln(a.stderr, "turnout: device import: the list has no devices")
 		}
+		w.input = args[0]
+		return a.importList(ctx, cl, w, list, report, skip)
+	})
+}
+
+// importList imports a list that was checked. report has what the check found; skip writes it despite rejected rows.
+func (a *app) importList(
+	ctx context.Context, cl *client.Client, w *changeFlags, list *devicelist.List, report *devicelist.Report, skip bool,
+) error {
+	warned := false
+	send := func(o client.WriteOptions) (res client.ImportResult, err error) {
 		lines := list.Objects()
 		defer lines.Close()
-		var res client.ImportResult
-		if dry {
+		if o.DryRun {
 			res, err = cl.PreviewImport(ctx, lines)
 		} else {
-			progress := &progressReader{from: lines, report: func(n int) { fmt.Fprintf(a.stderr, "turnout: device import: %d lines sent\n", n) }}
-			res, err = cl.ImportDevicesWith(ctx, progress, client.ImportOptions{SkipRejected: skip}, w.options())
+			note := func(n int) { fmt.Fprintf(a.stderr, "turnout: device import: %d lines sent\n", n) }
+			res, err = cl.ImportDevicesWith(ctx, &progressReader{from: lines, report: note}, client.ImportOptions{SkipRejected: skip}, o)
 		}
-		a.printListWarnings(res.Warnings)
-		a.printProblems(res.Problems, res.MoreProblems)
-		if err != nil && res.Rejected > 0 && !skip {
-			return listRefused(res.Rejected)
+		if !warned && !lacksParameter(err, "dry_run") { // a dry run and the real one have the same warnings
+			a.printListWarnings(res.Warnings)
+			a.printProblems(res.Problems, res.MoreProblems)
+			warned = true
+		} else if err != nil {
+			a.printProblems(res.Problems, res.MoreProblems)
+		}
+		if res.Rejected > 0 && !skip && (err != nil || !w.dry) {
+			return res, listRefused(res.Rejected)
 		}
 		if err = errors.Join(lines.Err(), err); err != nil {
-			return importError(err)
+			return res, importError(err, o.DryRun)
 		}
+		return res, nil
+	}
+	printResult := func(res client.ImportResult) error {
 		res.Encoding, res.Warnings = list.Form.Encoding, append(report.Warnings, res.Warnings...)
 		res.Rejected += report.Rejected
 		res.Problems = append(report.Problems, res.Problems...)
@@ -129,6 +146,9 @@ The gateway commits the lines in batches. If it loses its leader meanwhile, the 
 			return err
 		}
 		return listRefused(len(res.Problems) + res.MoreProblems)
+	}
+	return runChange(ctx, a, w, assessedChange[client.ImportResult]{
+		send: send, assessment: assessmentOfList, printDryRun: printResult, printResult: printResult,
 	})
 }
 
@@ -243,10 +263,10 @@ func (a *app) printProblems(problems []client.ListProblem, more int) {
 
 // importError adds what a broken connection leaves open. A Problem says itself how far the import came, and without a connection
 // nothing was sent.
-func importError(err error) error {
+func importError(err error, dry bool) error {
 	var p *client.Problem
 	var op *net.OpError
-	if errors.As(err, &p) || errors.As(err, &op) && op.Op == "dial" {
+	if dry || errors.As(err, &p) || errors.As(err, &op) && op.Op == "dial" {
 		return err
 	}
 	return fmt.Errorf("%w; it is unknown how many lines were committed; importing them again is safe", err)

@@ -20,7 +20,6 @@ type selection struct {
 	file  string
 	form  listFlags
 	match client.DeviceQuery
-	dry   bool
 	// recorded refuses a file with a key that has no record, so that a mistyped key makes none.
 	recorded bool
 }
@@ -32,18 +31,14 @@ func (a *app) addSelection(c *cobra.Command, args cobra.PositionalArgs) *selecti
 	f.StringVar(&s.file, "file", "", "the devices in this `FILE`: a device list or one key per line; - is standard input")
 	f.StringVar(&s.match.Prefix, "prefix", "", "all devices with a record whose key begins with `TEXT`")
 	f.StringVar(&s.match.Cluster, "cluster", "", "all devices with a record in this `CLUSTER`")
-	f.BoolVar(&s.dry, "dry-run", false, "with --file, --prefix or --cluster: change nothing, and count what would change")
 	s.form.add(c)
 	c.MarkFlagsMutuallyExclusive("file", "prefix")
 	c.MarkFlagsMutuallyExclusive("file", "cluster")
 	registerClusterFlag(a, c)
 	one := c.Args
 	c.Args = func(c *cobra.Command, given []string) error {
-		switch {
-		case s.many():
+		if s.many() {
 			return args(c, given)
-		case s.dry:
-			return usageError("--dry-run needs --file, --prefix or --cluster")
 		}
 		return one(c, given)
 	}
@@ -52,23 +47,28 @@ func (a *app) addSelection(c *cobra.Command, args cobra.PositionalArgs) *selecti
 
 func (s *selection) many() bool { return s.file != "" || s.match.Prefix != "" || s.match.Cluster != "" }
 
-// run sends a line for each selected device to do or, for a dry run, to preview.
-func (s *selection) run(ctx context.Context, a *app, cl *client.Client, change client.DeviceLine, do, preview func(io.Reader) (client.ImportResult, error)) (client.ImportResult, error) {
+// listRequest sends a list of devices, or its dry run.
+type listRequest func(context.Context, io.Reader, client.WriteOptions) (client.ImportResult, error)
+
+// run sends a line with the change for each selected device. done is the verb in the past tense.
+func (s *selection) run(
+	ctx context.Context, a *app, cl *client.Client, w *changeFlags, change client.DeviceLine, request listRequest, done string,
+) error {
 	devices := cl.ExportDevices(ctx, s.match)
 	var keys *keyFile
 	if s.file != "" {
 		var err error
 		if keys, err = a.openKeys(ctx, cl, s.file, &s.form); err != nil {
-			return client.ImportResult{}, err
+			return err
 		}
 		defer keys.close()
-		devices = keys.eachDevice
+		devices, w.input = keys.eachDevice, s.file
 	}
 	warned := false
-	send := func(request func(io.Reader) (client.ImportResult, error)) (client.ImportResult, error) {
+	send := func(o client.WriteOptions) (client.ImportResult, error) {
 		lines := newChangeLines(devices, change)
 		defer lines.stop()
-		res, err := request(lines)
+		res, err := request(ctx, lines, o)
 		if !warned { // a preview and the real run have the same warnings
 			for _, w := range res.Warnings {
 				fmt.Fprintf(a.stderr, "warning: %+q: %s\n", w.Value, w.Message)
@@ -85,21 +85,28 @@ func (s *selection) run(ctx context.Context, a *app, cl *client.Client, change c
 			return res, fmt.Errorf("not possible for %s: %s; nothing was changed",
 				counted(res.Rejected, "device"), res.Problems[0].Message)
 		case err != nil:
-			return res, importError(err)
+			return res, importError(err, o.DryRun)
+		case s.recorded && keys != nil && res.Changes != nil && res.Changes.New > 0:
+			return res, fmt.Errorf("%d of the devices have no record; nothing was changed", res.Changes.New)
 		}
 		return res, nil
 	}
-	if recorded := s.recorded && keys != nil; s.dry || recorded {
-		res, err := send(preview)
-		if err == nil && recorded && res.Changes != nil && res.Changes.New > 0 {
-			err = fmt.Errorf("%d of the devices have no record; nothing was changed", res.Changes.New)
-		}
-		if err != nil || s.dry {
-			return res, err
-		}
-	}
-	return send(do)
+	printResult := func(res client.ImportResult) error { return a.printMany(res, done) }
+	return runChange(ctx, a, w, assessedChange[client.ImportResult]{
+		send: func(o client.WriteOptions) (client.ImportResult, error) {
+			o.Force = false // no finding blocks a list
+			if s.recorded && keys != nil && !o.DryRun {
+				if res, err := send(client.WriteOptions{DryRun: true}); err != nil {
+					return res, err
+				}
+			}
+			return send(o)
+		},
+		assessment: assessmentOfList, printDryRun: printResult, printResult: printResult,
+	})
 }
+
+func assessmentOfList(res client.ImportResult) *client.Assessment { return res.Assessment }
 
 // keyFile names devices: CSV with a column of keys, NDJSON, or one key per line.
 type keyFile struct {
@@ -218,44 +225,6 @@ func (a *app) printMany(res client.ImportResult, done string) error {
 	return err
 }
 
-func (a *app) deviceRemove() *cobra.Command {
-	c := &cobra.Command{
-		Use: "remove KEY...", Short: "Delete the records of devices", Args: cobra.MinimumNArgs(1),
-		Long: "Delete the records of devices. A device that connects again is routed like a new one.",
-		Example: `  turnout device remove meter-17 meter-18
-  turnout device remove --file scrapped.csv --dry-run
-  turnout device remove --cluster lab --yes`,
-	}
-	var sure bool
-	c.Flags().BoolVar(&sure, "yes", false, "delete all records that --prefix or --cluster selects")
-	s := a.addSelection(c, cobra.NoArgs)
-	w := addWriteFlags(c)
-	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
-		if s.many() {
-			if s.file == "" && !sure && !s.dry {
-				return usageError("this deletes every matching record; see how many with --dry-run, then confirm with --yes")
-			}
-			res, err := s.run(ctx, a, cl, client.DeviceLine{},
-				func(r io.Reader) (client.ImportResult, error) { return cl.RemoveDevices(ctx, r, w.options()) },
-				func(r io.Reader) (client.ImportResult, error) { return cl.PreviewRemove(ctx, r) })
-			if err != nil {
-				return err
-			}
-			return a.printMany(res, "removed")
-		}
-		for i, key := range args {
-			res, err := cl.DeleteDevice(ctx, key, w.options())
-			if err != nil {
-				return fmt.Errorf("%s (%d of %d removed): %w", cell(key), i, len(args), err)
-			}
-			if err := a.printWrite(res, fmt.Sprintf("device %s removed", cell(key))); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-}
-
 func (a *app) devicePin() *cobra.Command {
 	var strict bool
 	c := &cobra.Command{
@@ -267,7 +236,7 @@ func (a *app) devicePin() *cobra.Command {
 	}
 	c.Flags().BoolVar(&strict, "strict", false, "refuse the device instead of using another node when this one is down")
 	s := a.addSelection(c, cobra.ExactArgs(1))
-	w := addWriteFlags(c)
+	w := addChangeFlags(c, "")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		node := args[len(args)-1]
 		if !s.many() {
@@ -275,21 +244,16 @@ func (a *app) devicePin() *cobra.Command {
 			if c.Flags().Changed("strict") {
 				patch.PinStrict = &strict
 			}
-			res, err := cl.PatchDevice(ctx, args[0], patch, w.options())
-			if err != nil {
-				return err
-			}
-			return a.printWrite(res, fmt.Sprintf("device %s %s", cell(args[0]), pinned(node)))
+			done := fmt.Sprintf("device %s %s", cell(args[0]), pinned(node))
+			return a.runWrite(ctx, w, done, func(o client.WriteOptions) (client.WriteResult, error) {
+				return cl.PatchDevice(ctx, args[0], patch, o)
+			})
 		}
 		change := client.DeviceLine{Pin: &node}
 		if c.Flags().Changed("strict") {
 			change.PinStrict = &strict
 		}
-		res, err := s.write(ctx, a, cl, change, w.options())
-		if err != nil {
-			return err
-		}
-		return a.printMany(res, pinned(node))
+		return s.write(ctx, a, cl, w, change, pinned(node))
 	})
 }
 
@@ -302,25 +266,27 @@ func pinned(node string) string {
 }
 
 // write makes the same change to the records of all selected devices.
-func (s *selection) write(ctx context.Context, a *app, cl *client.Client, change client.DeviceLine, o client.WriteOptions) (client.ImportResult, error) {
-	return s.run(ctx, a, cl, change,
-		func(r io.Reader) (client.ImportResult, error) { return cl.ImportDevices(ctx, r, o) },
-		func(r io.Reader) (client.ImportResult, error) { return cl.PreviewImport(ctx, r) })
+func (s *selection) write(
+	ctx context.Context, a *app, cl *client.Client, w *changeFlags, change client.DeviceLine, done string,
+) error {
+	request := func(ctx context.Context, lines io.Reader, o client.WriteOptions) (client.ImportResult, error) {
+		if o.DryRun {
+			return cl.PreviewImport(ctx, lines)
+		}
+		return cl.ImportDevices(ctx, lines, o)
+	}
+	return s.run(ctx, a, cl, w, change, request, done)
 }
 
 // blockMany blocks or unblocks a selection. It closes no session: a blocked device is refused when it connects again.
-func (a *app) blockMany(ctx context.Context, cl *client.Client, s *selection, blocked bool, order *client.CloseOrder, o client.WriteOptions) error {
+func (a *app) blockMany(ctx context.Context, cl *client.Client, s *selection, blocked bool, order *client.CloseOrder, w *changeFlags) error {
 	if order != nil {
 		return usageError("--close is for one device; end the sessions of many with session close")
 	}
 	change := client.DeviceLine{Blocked: &blocked}
 	s.recorded = !blocked
-	res, err := s.write(ctx, a, cl, change, o)
-	if err != nil {
-		return err
-	}
 	if blocked {
-		return a.printMany(res, "blocked")
+		return s.write(ctx, a, cl, w, change, "blocked")
 	}
-	return a.printMany(res, "unblocked")
+	return s.write(ctx, a, cl, w, change, "unblocked")
 }

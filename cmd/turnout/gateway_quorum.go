@@ -1,14 +1,9 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"strings"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/turnout-mqtt/turnout/api/client"
 )
@@ -25,30 +20,8 @@ func (a *app) confirmDrain(ctx context.Context, cl *client.Client, id string, su
 		return nil
 	}
 	fmt.Fprintf(a.stderr, "turnout: gateway drain: warning: %s\n", warning)
-	if sure || !isTerminal(a.stdin) || !isTerminal(unguarded(a.stderr)) {
+	if sure || !a.canAsk() || a.ask(ctx, "Drain it anyway?") {
 		return nil
 	}
-	fmt.Fprint(a.stderr, "Drain it anyway? [y/N] ")
-	answer := make(chan string, 1)
-	go func() { // after Ctrl-C it ends with the process
-		line, _ := bufio.NewReader(a.stdin).ReadString('\n')
-		answer <- strings.ToLower(strings.TrimSpace(line))
-	}()
-	select {
-	case <-ctx.Done():
-	case text := <-answer:
-		if text == "y" || text == "yes" {
-			return nil
-		}
-	}
 	return errors.New("not drained")
-}
-
-func isTerminal(stream any) bool {
-	f, ok := stream.(*os.File)
-	if !ok {
-		return false
-	}
-	_, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ)
-	return err == nil
 }

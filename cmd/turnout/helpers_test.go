@@ -65,6 +65,12 @@ func newGateway(t *testing.T, answers map[string][]answer) *gateway {
 	if _, own := answers["GET /v1/rules/pumps/effect"]; !own {
 		answers["GET /v1/rules/pumps/effect"] = ok(client.RuleEffect{})
 	}
+	for _, place := range []string{"west", "west/nodes/w2", "lab", "north", "shared"} {
+		path := "GET /v1/clusters/" + place + "/stop-check"
+		if _, own := answers[path]; !own {
+			answers[path] = ok(client.StopCheck{Safe: true, Findings: []client.Finding{}})
+		}
+	}
 	g := &gateway{answers: answers}
 	g.Server = httptest.NewServer(g)
 	t.Cleanup(g.Close)

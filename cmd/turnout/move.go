@@ -30,38 +30,44 @@ func moveNumber(text string) (uint64, error) {
 	return id, nil
 }
 
-const forceMoveUsage = "do not wait until the target has the subscriptions of all persistent applications"
+// addMoveFlags is addChangeFlags for a move. No finding blocks one, so --force only ends a wait.
+func addMoveFlags(c *cobra.Command) *changeFlags {
+	w := addAssessmentFlags(c)
+	c.Flags().BoolVar(&w.force, "force", false,
+		"do not wait until the target has the subscriptions of all persistent applications")
+	return w
+}
 
 func (a *app) moveAction(action, short, done string, goesOn bool) *cobra.Command {
 	c := &cobra.Command{Use: action + " MOVE", Short: short, Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeMove}
-	var follow, force bool
+	var follow bool
+	var w *changeFlags
 	if goesOn {
-		c.Flags().BoolVar(&force, "force", false, forceMoveUsage)
+		w = addMoveFlags(c)
 		c.Flags().BoolVar(&follow, "follow", false, "show the progress until the end; the exit code is 0 if all went well")
+		c.MarkFlagsMutuallyExclusive("dry-run", "follow")
+	} else { // it moves no device, so there is nothing to assess or to ask
+		w = &changeFlags{writeFlags: addWriteFlags(c), command: c, yes: true}
 	}
-	w := addWriteFlags(c)
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		id, err := moveNumber(args[0])
 		if err != nil {
 			return err
 		}
-		change := cl.ChangeMove
-		if force {
-			change = cl.ForceMove
-		}
-		res, err := change(ctx, id, action, w.options())
-		if err != nil {
+		err = runChange(ctx, a, w, assessedChange[client.WriteResult]{
+			send:       func(o client.WriteOptions) (client.WriteResult, error) { return cl.ChangeMove(ctx, id, action, o) },
+			assessment: assessmentOfWrite,
+			printResult: func(res client.WriteResult) error {
+				if follow && a.output == outputJSON { // only the end is printed
+					return nil
+				}
+				return a.printWrite(res, fmt.Sprintf("move %d %s", id, done))
+			},
+		})
+		if err != nil || !follow {
 			return err
 		}
-		if !follow || a.output != outputJSON {
-			if err := a.printWrite(res, fmt.Sprintf("move %d %s", id, done)); err != nil {
-				return err
-			}
-		}
-		if follow {
-			return a.followMove(ctx, cl, "move "+action, id)
-		}
-		return nil
+		return a.followMove(ctx, cl, "move "+action, id)
 	})
 }
 

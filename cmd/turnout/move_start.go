@@ -17,13 +17,13 @@ import (
 
 // paceFlags say how fast a move is and what it does with sessions. Moves and rebalances have them.
 type paceFlags struct {
-	rate           uint32
-	close          string
-	waves          []string
-	window         string
-	arrive         time.Duration
-	dry, following bool
-	force          bool
+	rate      uint32
+	close     string
+	waves     []string
+	window    string
+	arrive    time.Duration
+	following bool
+	*changeFlags
 }
 
 func (k *paceFlags) add(c *cobra.Command) {
@@ -34,8 +34,7 @@ func (k *paceFlags) add(c *cobra.Command) {
 	f.StringArrayVar(&k.waves, "wave", nil, "move a `SHARE` first and wait, such as 1%:10m; repeat it for more waves with growing shares; the rest follows the last one")
 	f.StringVar(&k.window, "window", "", "move only at this `TIME` of day in UTC, such as 22:00-05:00")
 	f.DurationVar(&k.arrive, "arrive", 0, "a connected device counts as missing if it has not arrived after this `TIME` (default 1m)")
-	f.BoolVar(&k.force, "force", false, forceMoveUsage)
-	f.BoolVar(&k.dry, "dry-run", false, "move nothing, and say what would happen")
+	k.changeFlags = addMoveFlags(c)
 	f.BoolVar(&k.following, "follow", false, "show the progress until the move has ended; the exit code is 0 if it is done")
 	c.MarkFlagsMutuallyExclusive("dry-run", "follow")
 }
@@ -113,7 +112,6 @@ The move stops itself if more than 5 % (and at least 20) of the connected device
 			panic("the flag was added above: " + err.Error())
 		}
 	}
-	w := addWriteFlags(c)
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {
 		changed := f.Changed
 		switch {
@@ -132,7 +130,7 @@ The move stops itself if more than 5 % (and at least 20) of the connected device
 			return err
 		}
 		if keys == "" {
-			return a.startMove(ctx, cl, "move start", spec, nil, &pace, w)
+			return a.startMove(ctx, cl, spec, nil, &pace)
 		}
 		file, err := a.openKeys(ctx, cl, keys, &form)
 		if err != nil {
@@ -145,47 +143,58 @@ The move stops itself if more than 5 % (and at least 20) of the connected device
 		case number > client.MaxMoveKeys:
 			return fmt.Errorf("the list has %d devices, and a move can have %d; select them by --from, --prefix or --pattern, or move them in several parts", number, client.MaxMoveKeys)
 		}
-		lines := newChangeLines(file.eachDevice, client.DeviceLine{})
-		defer lines.stop()
-		return a.startMove(ctx, cl, "move start", spec, lines, &pace, w)
+		pace.input = keys
+		return a.startMove(ctx, cl, spec, file, &pace)
 	})
 }
 
-// startMove starts a move or a rebalance, or shows its plan. lines has the devices of a list, nil without one.
-func (a *app) startMove(ctx context.Context, cl *client.Client, verb string, spec client.MoveSpec, lines *changeLines, pace *paceFlags, w *writeFlags) error {
-	plan, start := cl.PlanMove, cl.StartMove
-	if lines != nil {
-		plan = func(ctx context.Context, spec client.MoveSpec) (client.MovePlan, error) {
-			return cl.PlanListedMove(ctx, spec, lines)
-		}
-		start = func(ctx context.Context, spec client.MoveSpec, o client.WriteOptions) (client.MoveResult, error) {
-			return cl.StartListedMove(ctx, spec, lines, o)
-		}
-	}
-	if pace.dry {
-		p, err := plan(ctx, spec)
-		if err != nil {
-			return err
-		}
-		if err := a.printPlan(ctx, cl, verb, &spec, &p); err != nil || p.Refusal == "" {
-			return err
-		}
-		if verb == "cluster rebalance" && p.Devices == 0 && !p.NewRing {
-			return nil // scripts use this dry run to check the balance, and an even cluster is no failure
-		}
-		return errors.New("the move would be refused: " + p.Refusal)
-	}
-	res, err := start(ctx, spec, w.options())
-	if err != nil {
-		return err
-	}
+// startMove starts a move or a rebalance, or shows its plan. keys has the devices of a list, nil without one.
+func (a *app) startMove(ctx context.Context, cl *client.Client, spec client.MoveSpec, keys *keyFile, pace *paceFlags) error {
+	rows := 0 // of the list
+	return runChange(ctx, a, pace.changeFlags, assessedChange[client.MoveResult]{
+		send: func(o client.WriteOptions) (res client.MoveResult, err error) {
+			o.Force = false // the spec has it
+			if keys == nil {
+				res, err = cl.StartMove(ctx, spec, o)
+			} else {
+				lines := newChangeLines(keys.eachDevice, client.DeviceLine{})
+				defer lines.stop()
+				res, err = cl.StartListedMove(ctx, spec, lines, o)
+				rows = lines.sent
+			}
+			switch {
+			case err != nil || !o.DryRun:
+			case res.Plan == nil:
+				err = errors.New("the gateway did not say what the move would do")
+			case !pace.dry && res.Plan.Refusal != "" && res.Assessment != nil && len(res.Assessment.Findings) > 0:
+				err = errors.New(res.Plan.Refusal) // the question would be in vain
+			}
+			return res, err
+		},
+		assessment: func(res client.MoveResult) *client.Assessment { return res.Assessment },
+		printDryRun: func(res client.MoveResult) error {
+			p := res.Plan
+			if err := a.printPlan(ctx, cl, pace.verb(), &spec, p); err != nil || p.Refusal == "" {
+				return err
+			}
+			if spec.Kind == "rebalance" && p.Devices == 0 && !p.NewRing {
+				return nil // scripts use this dry run to check the balance, and an even cluster is no failure
+			}
+			return errors.New("the move would be refused: " + p.Refusal)
+		},
+		printResult: func(res client.MoveResult) error { return a.reportStartedMove(ctx, cl, res, rows, pace) },
+	})
+}
+
+// reportStartedMove prints a new move, and follows it if asked to. rows is the length of its list, 0 without one.
+func (a *app) reportStartedMove(ctx context.Context, cl *client.Client, res client.MoveResult, rows int, pace *paceFlags) error {
 	if res.Move == nil {
 		return errors.New("the gateway did not say which move it started")
 	}
-	m := res.Move
-	if lines != nil && lines.sent > m.Progress.Total {
+	m, verb := res.Move, pace.verb()
+	if rows > m.Progress.Total {
 		fmt.Fprintf(a.stderr, "turnout: %s: %d of the %d rows in the list move no device: it has no record, stays where it is, or is repeated; --dry-run shows the reasons\n",
-			verb, lines.sent-m.Progress.Total, lines.sent)
+			verb, rows-m.Progress.Total, rows)
 	}
 	switch {
 	case pace.following && a.output == outputJSON: // only the end is printed
@@ -258,7 +267,10 @@ func (a *app) printPlan(ctx context.Context, cl *client.Client, verb string, spe
 		fmt.Fprintf(a.stderr, "turnout: %s: there is no device to move%s\n", verb, hint)
 	}
 	for _, text := range p.Warnings {
-		fmt.Fprintf(a.stderr, "turnout: %s: %s\n", verb, oneLine(text))
+		repeats := func(f client.Finding) bool { return f.Text() == text } // for clients that know no findings
+		if p.Assessment == nil || !slices.ContainsFunc(p.Assessment.Findings, repeats) {
+			fmt.Fprintf(a.stderr, "turnout: %s: %s\n", verb, oneLine(text))
+		}
 	}
 	a.warnMissing(ctx, cl, verb, p.Missing)
 	_, err := fmt.Fprintln(a.stdout, "\nnothing was moved")
@@ -275,12 +287,11 @@ like others: see turnout move.`,
   turnout cluster rebalance west --rate 20 --follow`,
 	}
 	pace.add(c)
-	w := addWriteFlags(c)
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		spec := client.MoveSpec{Kind: "rebalance", From: args[0], To: args[0]}
 		if err := pace.lay(&spec, c.Flags().Changed); err != nil {
 			return err
 		}
-		return a.startMove(ctx, cl, "cluster rebalance", spec, nil, &pace, w)
+		return a.startMove(ctx, cl, spec, nil, &pace)
 	})
 }

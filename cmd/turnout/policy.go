@@ -60,7 +60,7 @@ func (a *app) policySet() *cobra.Command {
 	}
 	var ask askFlags
 	ask.add(c)
-	w := addWriteFlags(c)
+	w := addChangeFlags(c, "")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		put := client.PolicyPut{Policy: args[0]}
 		needs := policyArgument[args[0]]
@@ -77,15 +77,13 @@ func (a *app) policySet() *cobra.Command {
 		if err := ask.layOver(&put, args, c.Flags().Changed); err != nil {
 			return err
 		}
-		res, err := cl.PutPolicy(ctx, put, w.options())
-		if err != nil {
-			return err
-		}
 		done := fmt.Sprintf("policy for unknown devices is %s", put.Policy)
 		if len(args) == 2 {
 			done += " " + cell(args[1])
 		}
-		return a.printWrite(res, done)
+		return a.runWrite(ctx, w, done, func(o client.WriteOptions) (client.WriteResult, error) {
+			return cl.PutPolicy(ctx, put, o)
+		})
 	})
 }
 

@@ -98,12 +98,20 @@ func (p *placeFlags) add(a *app, c *cobra.Command) {
 	}
 }
 
-func (p *placeFlags) write(w *writeFlags, force bool) client.RuleWrite {
-	return client.RuleWrite{WriteOptions: w.options(), Before: p.before, After: p.after, Position: p.position, Force: force}
-}
+const forceRuleUsage = "also store a rule that could never apply"
 
-func addForceRuleFlag(c *cobra.Command) *bool {
-	return c.Flags().Bool("force", false, "store the change although a rule could then never apply")
+// putRule stores a rule. A rule without a version must be new.
+func (a *app) putRule(
+	ctx context.Context, cl *client.Client, w *changeFlags, p placeFlags, name string, r client.Rule, done string,
+) error {
+	return runChange(ctx, a, w, assessedChange[client.WriteResult]{
+		send: func(o client.WriteOptions) (client.WriteResult, error) {
+			o.IfMatch, o.IfNoneMatch = r.Version, r.Version == 0
+			return cl.PutRule(ctx, name, r, client.RuleWrite{WriteOptions: o, Before: p.before, After: p.after, Position: p.position})
+		},
+		assessment:  assessmentOfWrite,
+		printResult: func(res client.WriteResult) error { return a.printRuleWrite(ctx, cl, res, name, done) },
+	})
 }
 
 func (a *app) ruleAdd() *cobra.Command {
@@ -121,8 +129,7 @@ What an operator said about a single device (assign, pin, block) counts more. Wi
 	registerClusterFlag(a, c)
 	var place placeFlags
 	place.add(a, c)
-	force := addForceRuleFlag(c)
-	w := addWriteFlags(c)
+	w := addChangeFlags(c, forceRuleUsage)
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		var r client.Rule
 		k.layOver(&r, c.Flags().Changed)
@@ -132,13 +139,7 @@ What an operator said about a single device (assign, pin, block) counts more. Wi
 		case r.Match == client.RuleMatch{}:
 			return usageError("says nothing about the devices; --client-id '*' means all of them")
 		}
-		o := place.write(w, *force)
-		o.IfNoneMatch = true
-		res, err := cl.PutRule(ctx, args[0], r, o)
-		if err != nil {
-			return err
-		}
-		return a.printRuleWrite(ctx, cl, res, args[0], "added")
+		return a.putRule(ctx, cl, w, place, args[0], r, "added")
 	})
 }
 
@@ -156,10 +157,9 @@ rule at the same time.
 	registerClusterFlag(a, c)
 	var place placeFlags
 	place.add(a, c)
-	force := addForceRuleFlag(c)
-	w := addWriteFlags(c)
+	w := addChangeFlags(c, forceRuleUsage)
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
-		return a.changeRule(ctx, cl, args[0], place.write(w, *force), func(r *client.Rule) string {
+		return a.changeRule(ctx, cl, w, place, args[0], func(r *client.Rule) string {
 			k.layOver(r, c.Flags().Changed)
 			return "changed"
 		})
@@ -174,26 +174,22 @@ func (a *app) ruleMove() *cobra.Command {
 	var place placeFlags
 	place.add(a, c)
 	c.MarkFlagsOneRequired("before", "after", "position")
-	force := addForceRuleFlag(c)
-	w := addWriteFlags(c)
+	w := addChangeFlags(c, forceRuleUsage)
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
-		return a.changeRule(ctx, cl, args[0], place.write(w, *force), func(*client.Rule) string { return "moved" })
+		return a.changeRule(ctx, cl, w, place, args[0], func(*client.Rule) string { return "moved" })
 	})
 }
 
 // changeRule writes a rule back if nobody changed it meanwhile. change returns what was done.
-func (a *app) changeRule(ctx context.Context, cl *client.Client, name string, o client.RuleWrite, change func(*client.Rule) string) error {
+func (a *app) changeRule(
+	ctx context.Context, cl *client.Client, w *changeFlags, place placeFlags, name string, change func(*client.Rule) string,
+) error {
 	r, err := cl.Rule(ctx, name)
 	if err != nil {
 		return err
 	}
-	o.IfMatch = r.Version
 	done := change(&r)
-	res, err := cl.PutRule(ctx, name, r, o)
-	if err != nil {
-		return err
-	}
-	return a.printRuleWrite(ctx, cl, res, name, done)
+	return a.putRule(ctx, cl, w, place, name, r, done)
 }
 
 func (a *app) ruleList() *cobra.Command {
@@ -232,13 +228,12 @@ func (a *app) ruleRemove() *cobra.Command {
 	c := &cobra.Command{
 		Use: "remove NAME", Short: "Remove a routing rule; its devices stay in the cluster where they are recorded", Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeRule,
 	}
-	w := addWriteFlags(c)
+	w := addChangeFlags(c, "")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
-		res, err := cl.DeleteRule(ctx, args[0], w.options())
-		if err != nil {
-			return err
-		}
-		return a.printWrite(res, fmt.Sprintf("rule %s removed", cell(args[0])))
+		done := fmt.Sprintf("rule %s removed", cell(args[0]))
+		return a.runWrite(ctx, w, done, func(o client.WriteOptions) (client.WriteResult, error) {
+			return cl.DeleteRule(ctx, args[0], o)
+		})
 	})
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -31,36 +32,34 @@ listener, the answer counts the devices for which that matters as uncertain.`,
       match: {protocol: "3.1"}
       action: refuse`,
 	}
-	dry := c.Flags().Bool("dry-run", false, "store nothing; say what would change")
-	force := addForceRuleFlag(c)
-	w := addWriteFlags(c)
+	w := addChangeFlags(c, forceRuleUsage)
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		file, err := a.readRules(args[0])
 		if err != nil {
 			return err
 		}
 		rules := file.rules()
-		o := w.options()
-		o.IfMatch = file.Version
-		if *dry {
-			changes, err := cl.CheckRules(ctx, rules, *force, o)
-			if err != nil {
-				return file.locate(err)
-			}
-			if a.output == outputJSON {
-				return a.printJSON(changes)
-			}
-			return a.printRuleChanges(changes)
-		}
-		res, err := cl.ReplaceRules(ctx, rules, *force, o)
-		if err != nil {
-			return file.locate(err)
-		}
-		return a.printWrite(res.WriteResult, "routing rules replaced, now "+number(len(rules)))
+		w.input = args[0]
+		return file.locate(runChange(ctx, a, w, assessedChange[client.RulesResult]{
+			send: func(o client.WriteOptions) (client.RulesResult, error) {
+				o.IfMatch = file.Version
+				return cl.ReplaceRules(ctx, rules, o.Force, o)
+			},
+			assessment:  func(res client.RulesResult) *client.Assessment { return res.Assessment },
+			printDryRun: func(res client.RulesResult) error { return a.printRuleChanges(res.Changes) },
+			printResult: func(res client.RulesResult) error {
+				return a.printWrite(res.WriteResult, "routing rules replaced, now "+number(len(rules)))
+			},
+		}))
 	})
 }
 
-func (a *app) printRuleChanges(c client.RuleChanges) error {
+func (a *app) printRuleChanges(c *client.RuleChanges) error {
+	if c == nil {
+		return errors.New("the gateway did not say what would change")
+	} else if a.output == outputJSON {
+		return a.printJSON(c)
+	}
 	order := ""
 	if c.Reordered {
 		order = "in another order"

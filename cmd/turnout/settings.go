@@ -61,7 +61,7 @@ assigned, pinned or blocked. A day lasts at least 24 hours, even if clocks are w
 	expiry.add(c)
 	var topics topicFlags
 	topics.add(c)
-	w := addWriteFlags(c)
+	w := addChangeFlags(c, "")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {
 		var patch client.ClosingPatch
 		if f.Changed("close-rate") {
@@ -81,16 +81,13 @@ assigned, pinned or blocked. A day lasts at least 24 hours, even if clocks are w
 			return usageError("needs one of --close-rate, --stop-closing, --resume-closing, --expire-days, --never-expire, " +
 				"--expire-per-day, --device-topics and --other-topics")
 		}
-		res, err := cl.PatchSettings(ctx, change, w.options())
-		if err != nil {
-			return err
-		}
-		return a.printWrite(res, "settings changed")
+		return a.runWrite(ctx, w, "settings changed", func(o client.WriteOptions) (client.WriteResult, error) {
+			return cl.PatchSettings(ctx, change, o)
+		})
 	})
 }
 
 func (a *app) settingsSetIdentity() *cobra.Command {
-	var force bool
 	c := &cobra.Command{
 		Use: "set-identity TEMPLATE", Short: "Set the template for device keys", Args: cobra.ExactArgs(1),
 		Long: `Set the template that makes the device key from a CONNECT. It is text with {client_id}, {username}, {password_hmac} and
@@ -98,13 +95,10 @@ func (a *app) settingsSetIdentity() *cobra.Command {
 		Example: `  turnout settings set-identity '{username}/{client_id}'
   turnout settings set-identity '{client_id before "|"}'`,
 	}
-	c.Flags().BoolVar(&force, "force", false, "change the template although there are device records with old keys")
-	w := addWriteFlags(c)
+	w := addChangeFlags(c, "also change the template although records have old keys")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
-		res, err := cl.PatchSettings(ctx, client.SettingsPatch{Identity: &args[0], Force: force}, w.options())
-		if err != nil {
-			return err
-		}
-		return a.printWrite(res, "identity template set")
+		return a.runWrite(ctx, w, "identity template set", func(o client.WriteOptions) (client.WriteResult, error) {
+			return cl.PatchSettings(ctx, client.SettingsPatch{Identity: &args[0], Force: w.force}, o)
+		})
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -150,7 +151,7 @@ func backupFields(b client.Backup) []field {
 }
 
 func (a *app) snapshotRestore() *cobra.Command {
-	var yes, other bool
+	var other bool
 	c := &cobra.Command{
 		Use: "restore FILE", Short: "Replace the tables of all gateways with a backup", Args: cobra.ExactArgs(1),
 		Long: `Replace the tables of all gateways with a backup, after a disaster. All writes since the backup are lost, and writes in progress fail with an
@@ -159,7 +160,10 @@ backup; the error of another gateway names the leader. The list of gateways, the
 session is closed.`,
 	}
 	f := c.Flags()
-	f.BoolVar(&yes, "yes", false, "restore, instead of only verifying")
+	w := &changeFlags{writeFlags: &writeFlags{}, command: c}
+	f.BoolVarP(&w.yes, "yes", "y", false, "restore, instead of only verifying")
+	f.BoolVar(&w.dry, "dry-run", false, "only verify, even with --yes; the exit code is 1 if the restore would be refused")
+	f.BoolVar(&w.force, "force", false, forceUsage)
 	f.BoolVar(&other, "force-other-cluster", false, "accept a backup of another cluster of gateways")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		in, err := os.Open(args[0])
@@ -170,24 +174,48 @@ session is closed.`,
 		if info, err := in.Stat(); err == nil && info.IsDir() {
 			return usageError(fmt.Sprintf("FILE must be a file, and %s is a directory", cell(args[0])))
 		}
-		res, err := cl.RestoreSnapshot(ctx, in, client.RestoreOptions{DryRun: !yes, OtherCluster: other})
-		if err != nil {
-			return restoreError(err, yes)
+		verifies := !w.yes && !w.dry
+		w.dry = w.dry || verifies
+		sent := false
+		err = runChange(ctx, a, w, assessedChange[client.RestoreResult]{
+			send: func(o client.WriteOptions) (client.RestoreResult, error) {
+				var backup io.Reader = io.NewSectionReader(in, 0, math.MaxInt64)
+				if _, err := in.Seek(0, io.SeekCurrent); err != nil && sent {
+					return client.RestoreResult{}, errors.New("this gateway is too old for --force, and does not need it")
+				} else if err != nil { // a pipe
+					backup, sent = in, true
+				}
+				res, err := cl.RestoreSnapshot(ctx, backup, client.RestoreOptions{DryRun: o.DryRun, OtherCluster: other, Force: o.Force})
+				if err != nil {
+					return res, restoreError(err, !o.DryRun)
+				}
+				return res, nil
+			},
+			assessment:  func(res client.RestoreResult) *client.Assessment { return res.Assessment },
+			printDryRun: a.printRestore, printResult: a.printRestore,
+		})
+		if verifies && errors.Is(err, errWouldBlock) { // scripts verify backups this way, and the backup is sound
+			fmt.Fprintf(a.stderr, "turnout: snapshot restore: %v\n", err)
+			return nil
 		}
-		if a.output == outputJSON {
-			return a.printJSON(res)
-		}
-		if err := a.printFields(append(backupFields(res.Backup),
-			field{"backup index", number(res.Backup.Index)}, field{"devices", number(res.Devices)}, field{"clusters", number(res.Clusters)})); err != nil {
-			return err
-		}
-		if res.DryRun {
-			_, err = fmt.Fprintln(a.stdout, "\nnothing was changed; to restore this backup, run the command with --yes on the leader")
-			return err
-		}
-		_, err = fmt.Fprintf(a.stdout, "\nrestored: tables at index %d, checksum %s\n", res.Index, res.Checksum)
 		return err
 	})
+}
+
+func (a *app) printRestore(res client.RestoreResult) (err error) {
+	if a.output == outputJSON {
+		return a.printJSON(res)
+	}
+	if err := a.printFields(append(backupFields(res.Backup),
+		field{"backup index", number(res.Backup.Index)}, field{"devices", number(res.Devices)}, field{"clusters", number(res.Clusters)})); err != nil {
+		return err
+	}
+	if res.DryRun {
+		_, err = fmt.Fprintln(a.stdout, "\nnothing was changed; to restore this backup, run the command with --yes on the leader")
+		return err
+	}
+	_, err = fmt.Fprintf(a.stdout, "\nrestored: tables at index %d, checksum %s\n", res.Index, res.Checksum)
+	return err
 }
 
 // restoreError adds what a broken connection leaves open.
