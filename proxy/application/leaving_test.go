@@ -163,6 +163,7 @@ func TestRemovedBrokerWithOtherPublishersIsLeft(t *testing.T) {
 		south := w.addBroker("south", behaviour{})
 		app := w.connect(0, 0)
 		w.Write(&fsm.RemoveCluster{Name: "south"})
+		pass(500 * time.Millisecond) // between two checks
 		n := 1
 		for ; n < 2*calmChecks && len(w.gateways[0].Statuses()[0].Legs) == 3; n++ {
 			sendNumbers(south.link(), n, n)
