@@ -134,7 +134,7 @@ func (c *Client) MissingDevices(ctx context.Context, id uint64, limit int) (Miss
 	return read[MissingDevices](ctx, c, "/v1/moves", []string{strconv.FormatUint(id, 10), "missing"}, v)
 }
 
-// StartMove starts a move. The gateway looks at every device record before, which takes about a second for each million.
+// StartMove starts a move. The gateway looks at every device record before.
 func (c *Client) StartMove(ctx context.Context, spec MoveSpec, w WriteOptions) (MoveResult, error) {
 	return c.startMove(ctx, spec, nil, w.query())
 }

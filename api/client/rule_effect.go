@@ -15,7 +15,7 @@ type RuleEffect struct {
 	Uncertain int `json:"uncertain" doc:"May be affected, depending on what a record lacks, such as the listener"`
 }
 
-// RuleEffect looks at every device record, which takes about a second for each million. The read is strong, so it
+// RuleEffect looks at every device record. The read is strong, so it
 // finds a rule that was just added through another gateway.
 func (c *Client) RuleEffect(ctx context.Context, name string) (RuleEffect, error) {
 	r := request{

@@ -117,7 +117,7 @@ func (c *Client) ReplaceRules(ctx context.Context, rules []Rule, force bool, w W
 	return c.replaceRules(ctx, rules, query, w)
 }
 
-// PreviewRules says what ReplaceRules would do, and changes nothing. It looks at every device record, which takes about a second for each million.
+// PreviewRules says what ReplaceRules would do, and changes nothing. It looks at every device record.
 // It assumes force, so rules that could never apply are listed and are no error.
 func (c *Client) PreviewRules(ctx context.Context, rules []Rule) (RuleChanges, error) {
 	return c.CheckRules(ctx, rules, true, WriteOptions{})

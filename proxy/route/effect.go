@@ -17,19 +17,10 @@ type Effect struct {
 
 // CountEffect looks at all device records for the effect of list[at].
 func CountEffect(ctx context.Context, tables *fsm.Tables, id *Identity, list []fsm.Rule, at int) (e Effect, err error) {
-	const page = 1000
 	earlier, own := NewForecaster(id, list[:at]), NewForecaster(id, list[at:at+1])
 	target := tables.Topology().Cluster(list[at].Cluster)
-	for after := fsm.DeviceKey(""); ctx.Err() == nil; {
-		devices, next := tables.Devices(after, page, fsm.DeviceFilter{})
-		for i := range devices {
-			e.countDevice(&devices[i], earlier, own, target)
-		}
-		if after = next; next == "" {
-			return e, nil
-		}
-	}
-	return e, ctx.Err()
+	err = eachRecord(ctx, tables, func(d *fsm.Device) { e.countDevice(d, earlier, own, target) })
+	return e, err
 }
 
 func (e *Effect) countDevice(d *fsm.Device, earlier, own *Forecaster, target *fsm.Cluster) {

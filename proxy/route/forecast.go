@@ -18,22 +18,22 @@ type Forecast struct {
 // ForecastOf looks at all device records. A record has the device key, and the client ID, user name and common name if the identity template puts them
 // there.
 func ForecastOf(ctx context.Context, tables *fsm.Tables, id *Identity, list []fsm.Rule) (f Forecast, err error) {
-	const page = 1000
 	f.MovedTo = map[fsm.ClusterName]int{}
-	rules := NewForecaster(id, list)
-	topo := tables.Topology()
-	for after := fsm.DeviceKey(""); ; {
-		if err := ctx.Err(); err != nil {
-			return f, err
+	rules, topo := NewForecaster(id, list), tables.Topology()
+	err = eachRecord(ctx, tables, func(d *fsm.Device) { f.add(topo, rules, d) })
+	return f, err
+}
+
+// eachRecord visits all device records until ctx ends. A record is valid until visit returns.
+func eachRecord(ctx context.Context, tables *fsm.Tables, visit func(*fsm.Device)) error {
+	seen := 0
+	tables.EachHolding(fsm.DeviceFilter{}, func(h *fsm.Holding) bool {
+		if seen++; h.Slot == 0 {
+			visit(&h.Device)
 		}
-		devices, next := tables.Devices(after, page, fsm.DeviceFilter{})
-		for i := range devices {
-			f.add(topo, rules, &devices[i])
-		}
-		if after = next; next == "" {
-			return f, nil
-		}
-	}
+		return seen%fsm.MaxBatch != 0 || ctx.Err() == nil
+	})
+	return ctx.Err()
 }
 
 // Forecaster says where routing rules lead devices of which only the record is known. It has the rules twice: as they are, and without the conditions that a
