@@ -257,6 +257,9 @@ func (*PutGateway) Kind() Kind { return KindPutGateway }
 // Kind implements Command.
 func (*RemoveGateway) Kind() Kind { return KindRemoveGateway }
 
+// Known reports whether this version has commands of the kind.
+func (k Kind) Known() bool { return newCommand(k) != nil }
+
 // newCommand returns an empty command of the kind, nil when this version does not know it.
 func newCommand(k Kind) Command {
 	switch k {

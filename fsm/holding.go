@@ -9,7 +9,7 @@ type Holding struct {
 	// Slot is 0 for the record's own device. For another tenant, Device has only its key, home and fingerprint.
 	Slot    int
 	Session StoredSession // zero unless its place carries sessions
-	// Noted is the place of a persistent session that is not carried, zero if none is noted.
+	// Noted is the place of a persistent session that is not carried, zero if none is noted. It goes before a presumed one.
 	Noted Place
 
 	entry StoredSession // as stored
@@ -25,7 +25,7 @@ func (t *Topology) HasAllFilters(h *Holding) bool {
 		s = &h.entry
 	}
 	if s.Complete || s.Clean {
-		return s.Complete
+		return !s.Clean // nobody notes the filters of a clean session
 	}
 	stated := t.statedAt(s.At)
 	if len(stated) == 0 || s.gap {
@@ -39,12 +39,16 @@ func (t *Topology) HasAllFilters(h *Holding) bool {
 	return all
 }
 
-// ListFilters returns the noted filters of a device, and those stated for a cluster. A client identifier that differs
-// from the key appears as "{client_id}".
+// ListFilters returns the noted filters of a device, and those stated for a cluster. The tables have no client
+// identifiers: unless it is the key, a noted one appears as "{client_id}".
 func (t *Tables) ListFilters(h *Holding, stated ClusterID) (filters []string) {
+	topo, owner := t.Topology(), SessionOwner{Key: h.Key, ClientID: clientIDPlaceholder}
+	if topo.Settings.Identity == clientIDPlaceholder {
+		owner.ClientID = string(h.Key)
+	}
 	set, _ := t.rows.Load().sessions.findSet(h.entry.set)
-	list := set.withSerials(h.entry.serials).expand(SessionOwner{Key: h.Key, ClientID: clientIDPlaceholder})
-	list, _ = addStated(list, t.Topology().statedAt(Place{Cluster: stated}), SessionOwner{Key: h.Key, ClientID: string(h.Key)})
+	list := set.withSerials(h.entry.serials).expand(owner)
+	list, _ = addStated(list, topo.statedAt(Place{Cluster: stated}), owner)
 	for _, sub := range list {
 		if !sub.isCancelled() {
 			filters = append(filters, sub.Filter)
@@ -84,7 +88,7 @@ func (t *Topology) visitHoldings(key DeviceKey, r *row, h *Holding, visit func(*
 		if t.carrying > 0 || !h.entry.notesOnly {
 			h.Session = t.sessionAt(r, slot)
 		}
-		if h.entry.notesOnly && h.Session.At.Cluster == 0 {
+		if h.entry.notesOnly && (h.Session.At.Cluster == 0 || h.Session.Presumed && h.Binding == 0) {
 			h.Noted = h.entry.At
 		}
 		if !visit(h) {

@@ -164,10 +164,10 @@ func (t *Tally) addPath(h *fsm.Holding, p path) {
 func locateSession(topo *fsm.Topology, h *fsm.Holding) fsm.Place {
 	home := fsm.Place{Cluster: h.Cluster, Node: cmp.Or(h.Pin, h.Binding)}
 	switch c := topo.ClusterByID(h.Cluster); {
-	case h.Session.At.Cluster != 0:
-		return h.Session.At
 	case h.Noted.Cluster != 0 && topo.ClusterByID(h.Noted.Cluster) != nil:
 		return h.Noted
+	case h.Session.At.Cluster != 0:
+		return h.Session.At
 	case c != nil && (home.Node != 0 || c.Spec.NotSticky):
 		return home
 	}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 )
@@ -89,11 +91,23 @@ func (t *Tally) findForeign(key fsm.DeviceKey, filters []string) (out foreignFil
 		if isDeviceTopic(t.before.topo, key, filter) {
 			out.newly = cmp.Or(out.newly, filter)
 		}
-		if !strings.Contains(filter, string(key)) && !strings.Contains(filter, "{client_id}") {
+		if !containsWord(filter, string(key)) && !strings.Contains(filter, "{client_id}") {
 			out.group = cmp.Or(out.group, filter)
 		}
 	}
 	return out
+}
+
+// containsWord reports whether a text has a word with no letter or digit next to it: the key 1 is not in "groups/v1".
+func containsWord(text, word string) bool {
+	joins := func(r rune, _ int) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }
+	for i := range len(text) {
+		if rest, found := strings.CutPrefix(text[i:], word); found &&
+			!joins(utf8.DecodeLastRuneInString(text[:i])) && !joins(utf8.DecodeRuneInString(rest)) {
+			return true
+		}
+	}
+	return false
 }
 
 func isDeviceTopic(topo *fsm.Topology, key fsm.DeviceKey, filter string) bool {
