@@ -37,13 +37,29 @@ type SessionChange struct {
 	//
 	// Without Connect, CarryRefused for Left equal to From says that the session stays there for that reason.
 	From Place `cbor:"13,keyasint,omitzero"`
+
+	// The other fields need Level7 too.
+
+	// Copied has got copies of the device's retained messages. Unless the session is there, it becomes a former place.
+	Copied Place `cbor:"14,keyasint,omitzero"`
+	// Login is that of the CONNECT, with Connect.
+	Login LoginDigest `cbor:"15,keyasint,omitempty"`
+	// Marker replaces LeftPlace.Marker, with an Outcome.
+	Marker uint32 `cbor:"16,keyasint,omitempty"`
+}
+
+// DropLevel7 clears the fields that earlier feature levels do not have.
+func (c *SessionChange) DropLevel7() { c.From, c.Copied, c.Login, c.Marker = Place{}, Place{}, 0, 0 }
+
+func (c SessionChange) needsLevel7() bool {
+	return c.From != Place{} || c.Copied != Place{} || c.Login != 0 || c.Marker != 0
 }
 
 // Kind implements Command.
 func (*NoteSessions) Kind() Kind { return KindNoteSessions }
 
 func (c *NoteSessions) features() Features {
-	if slices.ContainsFunc(c.Changes, func(change SessionChange) bool { return change.From != Place{} }) {
+	if slices.ContainsFunc(c.Changes, SessionChange.needsLevel7) {
 		return Level7
 	}
 	return FeaturesFourth
@@ -82,8 +98,8 @@ func (c *SessionChange) Validate() error {
 func (c *SessionChange) Size() int {
 	const perChange, perFilter = 96, 16
 	size := perChange + len(c.Owner.Key) + len(c.Owner.ClientID) + len(c.Outdated)
-	if c.From != (Place{}) {
-		size += perFilter
+	if c.needsLevel7() {
+		size += 3 * perFilter
 	}
 	for _, s := range c.Subscribe {
 		size += perFilter + len(s.Filter)
@@ -159,6 +175,7 @@ func (t *Topology) editSession(devices *deviceTable, c *SessionChange) (e sessio
 		if learns {
 			keeps = t.SharesSessions(s.At, c.At) || t.canCarry(s.At, home.Cluster)
 		}
+		s.noteLogin(c, t.SharesSessions(s.At, c.At))
 		t.switchSession(s, c.At, home)
 		if s.Clean = c.Clean; s.Clean || !keeps {
 			s.clearSubscriptions(s.Clean && noted)
@@ -170,13 +187,14 @@ func (t *Topology) editSession(devices *deviceTable, c *SessionChange) (e sessio
 	for i := range s.Left {
 		if l := &s.Left[i]; t.SharesSessions(l.Place, c.Left) {
 			if c.Outcome != 0 && (l.Outcome.Waiting() || !c.Outcome.Waiting()) { // two connections may report in any order
-				l.Outcome = c.Outcome
+				l.Outcome, l.Marker = c.Outcome, c.Marker
 			}
 			if c.Retained != 0 {
 				l.Retained, l.Outdated = c.Retained, string(c.Outdated)
 			}
 		}
 	}
+	t.noteCopies(s, c.Copied)
 	e.row.sessions = r.sessions.with(slot, *s)
 	e.changed = e.row != r
 	return e, true

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 )
 
@@ -18,6 +19,10 @@ type SessionOwner struct {
 	ClientID string    `cbor:"3,keyasint,omitempty"`
 }
 
+// ErrMessagesKept says why a switch is not confirmed yet: an application's message to a group has reached some brokers,
+// and a gateway still keeps it for a former place of the session.
+var ErrMessagesKept = errors.New("a gateway still keeps a message for the old broker")
+
 // MaxLeftPlaces is how many former places of a session are remembered.
 const MaxLeftPlaces = 8
 
@@ -32,6 +37,9 @@ type LeftPlace struct {
 	// Outdated has digests of the retained messages that the next place had from earlier times. It exists only with
 	// RetainedFailed, and tells these values from those published after the switch.
 	Outdated string
+	// Marker names a message that a carry has left unacknowledged there, behind the queue. It is zero unless the device
+	// has acknowledged all that the broker sent it since. The next carry can then go on with that proof.
+	Marker uint32
 }
 
 // StoredSession says where the brokers keep the session of a device. A move changes the device's home, and leaves this
@@ -42,6 +50,7 @@ type StoredSession struct {
 	Complete bool        // all its subscriptions are known
 	Left     []LeftPlace // oldest first
 	Presumed bool        // no gateway has seen the device at At
+	Login    LoginDigest // that At has accepted
 
 	notesOnly bool // see carry_notes.go
 	set       setID

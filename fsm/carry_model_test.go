@@ -24,7 +24,8 @@ func (o operator) makeNoteSessions() Command {
 			Outdated: orZero(o, []byte("\xff123")),
 		})
 		if c := &note.Changes[len(note.Changes)-1]; o.tables.Topology().Features >= Level7 {
-			c.From = orZero(o, c.Left)
+			c.From, c.Copied = orZero(o, c.Left), orZero(o, o.pickPlace())
+			c.Login, c.Marker = orZero(o, DigestLogin(nil), DigestLogin([]byte("ana"))), orZero(o, o.Uint32())
 		}
 	}
 	return note
@@ -35,6 +36,7 @@ type sessionState struct {
 	At              Place
 	Clean, Complete bool
 	Gap, NotesOnly  bool
+	Login           LoginDigest
 	Left            []LeftPlace
 	Set             subscriptionSet
 }
@@ -44,7 +46,7 @@ func listSessionStates(t *Tables) (states []sessionState) {
 		r, _ := t.devices.get(d.Key)
 		for _, s := range r.sessions.decode() {
 			set := t.devices.sessions.sets[s.set].set.withSerials(s.serials)
-			states = append(states, sessionState{s.At, s.Clean, s.Complete, s.gap, s.notesOnly, s.Left, set})
+			states = append(states, sessionState{s.At, s.Clean, s.Complete, s.gap, s.notesOnly, s.Login, s.Left, set})
 		}
 	}
 	return states

@@ -20,6 +20,9 @@ func (t *Tables) NotedSession(key DeviceKey, tenant Tenant) (at Place, complete 
 func (t *Topology) presumeSession(home Place, notes StoredSession) StoredSession {
 	seen := notes.notesOnly && t.SharesSessions(notes.At, home)
 	notes.At, notes.Presumed, notes.Complete, notes.notesOnly = home, !seen, notes.Complete && seen, false
+	if !seen {
+		notes.Login = 0
+	}
 	return notes
 }
 
@@ -34,6 +37,7 @@ func (e *sessionEdit) editNotes(t *Topology, index *sessionIndex, slot int, c *S
 		*s = StoredSession{At: c.At, notesOnly: true}
 	}
 	if t.SharesSessions(s.At, c.At) {
+		s.noteLogin(c, true)
 		e.changeSubscriptions(t, index, c)
 	}
 	e.row.sessions = old.with(slot, *s)

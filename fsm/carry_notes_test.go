@@ -121,3 +121,30 @@ func TestGoldenNotes(t *testing.T) {
 	w.declare("c", "d")
 	w.wantSubscriptions("d0", "a/SN1:1 b/SN1:1 d:1 ?")
 }
+
+func TestChangingUserNamesStopWriting(t *testing.T) {
+	w := learning(t, 1)
+	w.separateBrokers("west", "east")
+	logIn := func(node NodeName, user string) *NoteSessions {
+		n := w.connect("d0", node)
+		n.Changes[0].Login = DigestLogin([]byte(user))
+		return n
+	}
+	wantOther := func(user string, want bool) {
+		t.Helper()
+		if s := w.reborn().StoredSession("d0", Tenant{}); s.IsOtherLogin(DigestLogin([]byte(user))) != want {
+			t.Errorf("%q is another login: %v", user, !want)
+		}
+	}
+	w.must(w.connect("d0", "w1", "a"))
+	wantOther("guest", false)
+	w.must(logIn("w1", "token 1"))
+	w.unchanged(logIn("w1", "token 1"))
+	wantOther("token 1", false)
+	wantOther("guest", true)
+	w.must(logIn("w1", "token 2"))
+	w.unchanged(logIn("w1", "token 3"))
+	wantOther("token 4", false)
+	w.must(logIn("e1", "new"))
+	wantOther("guest", true)
+}

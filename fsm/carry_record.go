@@ -4,8 +4,9 @@ import "encoding/binary"
 
 // sessionList holds the StoredSession of each slot of a device record. It is a string, so that rows stay comparable.
 //
-// An entry consists of uvarints: cluster, node, flags, set, the revert and the serials if the flags say so, and for each
-// former place its cluster, node, outcomes and, after a failed copy, the digests.
+// An entry consists of uvarints: cluster, node, flags, set, the revert, the serials and the login if the flags say so,
+// and for each former place its cluster, node, outcomes with the marker above them and, after a failed copy, the
+// digests.
 type sessionList string
 
 // The flags of an entry. The two lowest bits are its phase.
@@ -19,6 +20,9 @@ const (
 	sessionGap       = 1 << 9 // this and the following: Level7
 	sessionSerials   = 1 << 10
 	sessionNotesOnly = 1 << 11
+	sessionLogin     = 1 << 12
+
+	markerShift = 8
 
 	maxSessionListBytes = (1 + MaxOtherHomes) * (1 + MaxLeftPlaces) * (5*binary.MaxVarintLen64 + MaxOutdatedBytes)
 )
@@ -57,9 +61,13 @@ func (u *uvarints) nextSession() StoredSession {
 	if flags&sessionSerials != 0 {
 		s.serials = serials(u.nextString())
 	}
+	if flags&sessionLogin != 0 {
+		s.Login = LoginDigest(u.next())
+	}
 	for range min(flags>>sessionLeftShift&sessionLeftMask, MaxLeftPlaces) {
-		place, both := u.nextPlace(), uint8(u.next())
-		l := LeftPlace{place, CarryOutcome(both % (1 << outcomeBits)), RetainedOutcome(both >> outcomeBits), ""}
+		l, state := LeftPlace{Place: u.nextPlace()}, u.next()
+		l.Outcome, l.Retained = CarryOutcome(state%(1<<outcomeBits)), RetainedOutcome(uint8(state)>>outcomeBits)
+		l.Marker = uint32(state >> markerShift)
 		if l.Retained == RetainedFailed {
 			l.Outdated = u.nextString()
 		}
@@ -89,6 +97,9 @@ func (s *StoredSession) append(dst []byte) []byte {
 	if s.gap {
 		flags |= sessionGap
 	}
+	if s.Login != 0 {
+		flags |= sessionLogin
+	}
 	if s.revert != 0 {
 		flags |= sessionReverted
 	}
@@ -99,8 +110,12 @@ func (s *StoredSession) append(dst []byte) []byte {
 	if s.serials != "" {
 		dst = append(binary.AppendUvarint(dst, uint64(len(s.serials))), s.serials...)
 	}
+	if s.Login != 0 {
+		dst = binary.AppendUvarint(dst, uint64(s.Login))
+	}
 	for _, l := range s.Left {
-		dst = binary.AppendUvarint(l.append(dst), uint64(l.Outcome)|uint64(l.Retained)<<outcomeBits)
+		state := uint64(l.Outcome) | uint64(l.Retained)<<outcomeBits | uint64(l.Marker)<<markerShift
+		dst = binary.AppendUvarint(l.append(dst), state)
 		if l.Retained == RetainedFailed {
 			dst = append(binary.AppendUvarint(dst, uint64(len(l.Outdated))), l.Outdated...)
 		}
@@ -162,7 +177,7 @@ const (
 	packedShift  = tenantShift + 1
 )
 
-// packSessions appends the sessions of a row to its record. Most take three bytes.
+// packSessions appends the sessions of a row to its record. Most take a few bytes.
 func (r *row) packSessions(dst []byte, form uint64) []byte {
 	list := uvarints(r.sessions)
 	if rest := list; rest.nextPlace() == (Place{r.cluster, r.binding}) {

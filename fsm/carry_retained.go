@@ -100,3 +100,14 @@ func (s *StoredSession) sumUpRetained(last RetainedOutcome) RetainedOutcome {
 	}
 	return last
 }
+
+// noteCopies makes a broker a former place if it has got copies for a session that then did not come. Gateways hide its
+// values from then on. It counts as the oldest place, because the device has left no messages there.
+func (t *Topology) noteCopies(s *StoredSession, at Place) {
+	isThere := func(l LeftPlace) bool { return t.SharesSessions(l.Place, at) }
+	if t.byID[at.Cluster] == nil || !t.knowsPlace(at) || s.At.Cluster == 0 || t.SharesSessions(s.At, at) ||
+		len(s.Left) >= MaxLeftPlaces || slices.ContainsFunc(s.Left, isThere) {
+		return
+	}
+	s.Left = slices.Insert(s.Left, 0, LeftPlace{Place: at, Outcome: CarryNoSession, Retained: RetainedCopied})
+}
