@@ -20,6 +20,9 @@ const (
 // NeverExpires is the Session Expiry Interval of a session that is kept for good (MQTT 5, 3.1.2.11.2).
 const NeverExpires = math.MaxUint32
 
+// ReorderedMillis is how long an alarm names an application after Application.Reordered.
+const ReorderedMillis = 10 * 60 * 1000
+
 // ApplicationID names the session of an application.
 type ApplicationID struct {
 	Listener string `cbor:"1,keyasint"`
@@ -49,6 +52,8 @@ type Application struct {
 	Version    uint64    `cbor:"9,keyasint,omitempty"` // Raft index of the last change
 	// BrokerClientID is the client identifier at the brokers, if it differs from that of ID.
 	BrokerClientID string `cbor:"10,keyasint,omitempty"`
+	// Reordered is about when it last got a device's messages in an uncertain order, in Unix milliseconds. Level7.
+	Reordered int64 `cbor:"11,keyasint,omitempty"`
 }
 
 // ApplicationFilter is one subscription with its options (MQTT 5, 3.8.3.1).

@@ -27,7 +27,8 @@ func (*PutApplication) Kind() Kind { return KindPutApplication }
 func (*RemoveApplication) Kind() Kind { return KindRemoveApplication }
 
 func (c *PutApplication) features() Features {
-	if slices.ContainsFunc(c.Application.Legs, func(l ApplicationLeg) bool { return l.At != 0 }) {
+	namesNode := func(l ApplicationLeg) bool { return l.At != 0 }
+	if c.Application.Reordered != 0 || slices.ContainsFunc(c.Application.Legs, namesNode) {
 		return Level7
 	}
 	return FeaturesFourth

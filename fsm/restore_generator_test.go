@@ -331,6 +331,9 @@ func (o operator) makePutApplication() Command {
 		Filters: orZero(o, []ApplicationFilter{{"devices/+/up", 1, true, true, 2, 7}}), BrokerClientID: orZero(o, "b"),
 		Gateway: o.gateway(), Connection: o.Uint64(), Left: orZero(o, o.pickTime()), Version: o.Uint64N(2),
 	}
+	if o.tables.Topology().Features >= Level7 {
+		a.Reordered = orZero(o, o.pickTime())
+	}
 	a.FollowLegs(o.tables.Topology().LegsOf(a.Clusters), 8)
 	for i := range a.Legs {
 		l := &a.Legs[i]

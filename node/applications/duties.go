@@ -68,14 +68,29 @@ func (o *Overview) WatchConnections(ctx context.Context) {
 			list = append(list, summarize(a, false))
 		}
 		o.Peer.SetAlarm(peer.AlarmApplicationLeg, seen.describeLasting(list))
-		if o.ListReordered != nil {
-			var texts []string
-			for _, id := range o.ListReordered() {
-				texts = append(texts, fmt.Sprintf("application %.64q got a device's queued messages from two brokers, in any order", id))
-			}
-			o.Peer.SetAlarm(peer.AlarmApplicationOrder, joinFirst(texts))
-		}
+		o.Peer.SetAlarm(peer.AlarmApplicationOrder, o.describeReordered())
 	})
+}
+
+// describeReordered names the applications that this gateway has seen getting messages in an uncertain order. The
+// leader adds those whose records say so, because their gateways may have stopped.
+func (o *Overview) describeReordered() string {
+	var ids, texts []string
+	if o.ListReordered != nil {
+		ids = o.ListReordered()
+	}
+	if o.leads.Load() {
+		for _, a := range o.Tables.Topology().Applications {
+			if time.Now().UnixMilli()-a.Reordered < fsm.ReorderedMillis && !slices.Contains(ids, a.ID.ClientID) {
+				ids = append(ids, a.ID.ClientID)
+			}
+		}
+	}
+	for _, id := range ids {
+		const text = "application %.64q got a device's queued messages from two brokers, in any order"
+		texts = append(texts, fmt.Sprintf(text, id))
+	}
+	return joinFirst(texts)
 }
 
 // recordVersion is one state of a record.
@@ -87,6 +102,8 @@ type recordVersion struct {
 // Lead keeps the alarm for absent applications and corrects their records, until ctx ends. It is a duty of the leader.
 func (o *Overview) Lead(ctx context.Context) {
 	defer o.Peer.SetAlarm(peer.AlarmApplicationAway, "") // the next leader has it
+	o.leads.Store(true)
+	defer o.leads.Store(false)
 	var seen gaps
 	var outdated map[recordVersion]int // checks in a row
 	repeatCheck(ctx, func() {

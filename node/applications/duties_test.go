@@ -133,3 +133,24 @@ func TestOrderAlarmNamesTheApplication(t *testing.T) {
 		}
 	})
 }
+
+func TestOrderAlarmOutlastsItsGateway(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &rig{Tables: tables.WithBudget(t, 0, 0, 1)}
+		r.gone.Store(true)
+		r.overview = Overview{Tables: r.Tables.Tables, Peer: r, ListLocal: r.listLocal}
+		r.Write(&fsm.RaiseFeatures{Level: fsm.Level7})
+		r.Write(&fsm.PutApplication{Application: fsm.Application{
+			ID: fsm.ApplicationID{Listener: "apps", ClientID: "billing"}, ExpirySeconds: fsm.NeverExpires,
+			Gateway: "killed", Reordered: time.Now().UnixMilli(),
+		}})
+		go r.overview.Lead(t.Context())
+		go r.overview.WatchConnections(t.Context())
+		for _, want := range []bool{true, false} {
+			time.Sleep(fsm.ReorderedMillis * time.Millisecond * 2 / 3)
+			if text, _ := r.alarms.Load(peer.AlarmApplicationOrder); strings.Contains(text.(string), `"billing"`) != want {
+				t.Errorf("alarm %q, want one: %t", text, want)
+			}
+		}
+	})
+}

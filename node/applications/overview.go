@@ -12,6 +12,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/api/client"
@@ -66,6 +67,7 @@ type Overview struct {
 
 	occupancy occupancy
 	displaced displacedDevices
+	leads     atomic.Bool // Lead is running
 }
 
 // Calls returns what other gateways may ask this one.

@@ -33,6 +33,8 @@ type deliveries struct {
 	origins origins
 	count   uint64
 	metric  prometheus.Counter
+
+	reordered int64 // see fsm.Application.Reordered
 }
 
 // delivery is a message as its broker sent it.

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/application/packet"
 )
 
@@ -17,7 +18,9 @@ const (
 	// maxOrigins bounds the topics that a session remembers. Beyond it they are a sample.
 	maxOrigins = 1 << 16
 	// mixUpMemory is how long a gateway reports an application after the last such message.
-	mixUpMemory = 10 * time.Minute
+	mixUpMemory = fsm.ReorderedMillis * time.Millisecond
+	// mixUpPause is the least time between two writes of that to the application's record.
+	mixUpPause = time.Minute
 )
 
 // origins remembers the leg of each topic while a leg is behind. A device that changed brokers has messages in two
@@ -56,8 +59,30 @@ func (l *leg) checkOrigin(p *packet.Publish) {
 		seen.legs[topic] = l
 	}
 	if other != nil && other != l && (l.isBehind() || other.isBehind()) && s.srv.opts.Router.DeviceKey(string(p.Topic)) != "" {
-		s.srv.mixUps.add(s.key.ClientID)
+		s.noteMixUp()
 	}
+}
+
+// noteMixUp reports the application here, and in its record, which outlasts this gateway. The caller holds s.mu.
+func (s *session) noteMixUp() {
+	s.srv.mixUps.add(s.key.ClientID)
+	if now := time.Now().UnixMilli(); now-s.inbound.reordered >= mixUpPause.Milliseconds() {
+		s.inbound.reordered = now
+		s.noteChange()
+	}
+}
+
+// findReordered returns the time for the record that replaces stored, which may be nil.
+func (s *session) findReordered(stored *fsm.Application) (millis int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.srv.opts.Tables.Topology().Features >= fsm.Level7 {
+		millis = s.inbound.reordered
+	}
+	if stored != nil {
+		millis = max(millis, stored.Reordered)
+	}
+	return millis
 }
 
 // mixUps has the time at which each application last got messages in an uncertain order. Its lock is taken last.
@@ -85,4 +110,17 @@ func (srv *Server) ListReordered() []string {
 	defer m.mu.Unlock()
 	maps.DeleteFunc(m.latest, func(_ string, at time.Time) bool { return time.Since(at) > mixUpMemory })
 	return slices.Sorted(maps.Keys(m.latest))
+}
+
+// KeepsMessagesFor reports whether a message to a group waits for another attempt at a broker, after others took it.
+func (srv *Server) KeepsMessagesFor(at fsm.Place) bool {
+	return slices.ContainsFunc(srv.listSessions(), func(s *session) bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		q, serves := s.outbound.lanes[""], func(l *leg) bool { return l.serves(at) }
+		return q != nil && slices.ContainsFunc(s.legs, serves) && slices.ContainsFunc(q.messages, func(m *message) bool {
+			isRepeated := m.failure.reason == reasonUnavailable || m.attempts > 1
+			return isRepeated && len(m.takenBy) > 0 && !slices.ContainsFunc(m.takenBy, serves)
+		})
+	})
 }

@@ -144,7 +144,7 @@ func (s *session) saveRecord(ctx context.Context) error {
 			return nil, e
 		}
 		wanted := s.buildRecord()
-		if stored != nil {
+		if wanted.Reordered = s.findReordered(stored); stored != nil {
 			wanted.Version = stored.Version
 		}
 		if reflect.DeepEqual(&wanted, stored) {
