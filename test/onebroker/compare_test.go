@@ -109,6 +109,11 @@ func TestCompare(t *testing.T) {
 		unread             = tells(MoveReport, 1, "retained: unlisted")
 		heldA              = holdings{Sessions: []string{meter}, Messages: []string{"a"}}
 		heldNothing        = holdings{Sessions: []string{meter}, Messages: []string{}}
+		emptiedAgain       = func(_ *History, r *Record) {
+			again := Outage{Step: Step{Do: EmptyBroker, Who: "w1"}, Round: 2, Began: at(2, 4), Ended: at(2, 6)}
+			r.Outages = append(r.Outages, &again)
+		}
+		emptiedTwice = []change{finds(meter), fails(EmptyBroker, "w1", 2, heldNothing), emptiedAgain}
 	)
 	const excused = true
 	for name, tc := range map[string]struct {
@@ -149,6 +154,8 @@ func TestCompare(t *testing.T) {
 		"it had other sessions":           {NoSession, false, []change{returns(1, 7, false), fails(EmptyBroker, "w1", 2, holdings{})}},
 		"it had the retained value":       {WrongRetained, excused, []change{finds(meter), fails(EmptyBroker, "w1", 9, heldNothing)}},
 		"the value came later":            {WrongRetained, false, []change{finds(meter), fails(EmptyBroker, "w1", 2, heldNothing)}},
+		"and went with a second restart":  {WrongRetained, excused, emptiedTwice},
+		"unless the device had moved":     {WrongRetained, false, append(emptiedTwice, returns(1, 7, true))},
 		"unknown subscriptions":           {NoSession, excused, []change{late, unknown, returns(1, 7, false)}},
 		"a warning afterwards":            {NoSession, false, []change{late, unknown, returns(0, 7, false)}},
 		"a warning, and a deaf device":    {Lost, false, []change{late, unknown, loseB, returns(1, 7, true)}},
@@ -171,6 +178,18 @@ func TestCompare(t *testing.T) {
 		got := Compare(&h, newPerfectRecord(), turnout, Scope{Before: at(9, 0), Round: 3})
 		if tc.kind == "" && len(got) > 0 || tc.kind != "" && (len(got) != 1 || got[0].Kind != tc.kind || got[0].Excuse != "" != tc.excused) {
 			t.Errorf("%s: %v, of which these have no excuse: %v", name, got, ListUnexcused(got))
+		}
+	}
+}
+
+func TestRefusedValueNeedNotArrive(t *testing.T) {
+	for _, refused := range []bool{false, true} {
+		h, plain, turnout := History{Clients: []Client{{ID: meter}}}, newPerfectRecord(), newPerfectRecord()
+		plain.Received[meter] = append(plain.Received[meter], Received{Topic: config, Payload: "new", Retained: true})
+		turnout.Sent["new"].Acknowledged = !refused
+		got := Compare(&h, plain, turnout, Scope{Before: at(9, 0), Round: 3})
+		if len(got) != 1 || got[0].Excuse != "" != refused {
+			t.Errorf("refused %v: %v, of which these have no excuse: %v", refused, got, ListUnexcused(got))
 		}
 	}
 }

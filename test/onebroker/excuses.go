@@ -113,8 +113,8 @@ func (e evidence) findConnection(client string, meets func(*Connection) bool) *C
 
 func (e evidence) isUnacknowledged() bool {
 	switch {
-	case e.Kind == WrongRetained:
-		return e.mayBeRetained()
+	case e.Kind == WrongRetained: // without Found, the client has missed the message itself
+		return e.mayBeRetained() || e.sent != nil && len(e.Found) == 0 && !e.sent.Acknowledged && !e.sent.Answered.IsZero()
 	case e.sent == nil || e.sent.Acknowledged || e.sent.Probe || e.sent.Do == Die || e.Kind == NoReply:
 		return false
 	case e.sent.Do == PublishQoS0:
@@ -211,7 +211,8 @@ func (e evidence) cameBeforeNewSession(o *Outage) bool {
 func (e evidence) wasRetainedThere(o *Outage) bool {
 	device := findOwner(e.Topic)
 	leavesNoSession := e.history.findClient(device).Session != Lasting
-	if !slices.Contains(o.Held.Sessions, device) && !(leavesNoSession && slices.Contains(o.SeenBefore, device)) {
+	if !slices.Contains(o.Held.Sessions, device) && !(leavesNoSession && slices.Contains(o.SeenBefore, device)) &&
+		!e.hasStayedAwaySinceEmptying(device, o) {
 		return false
 	}
 	for _, s := range e.record.listWrites(e.Topic) {
@@ -220,6 +221,16 @@ func (e evidence) wasRetainedThere(o *Outage) bool {
 		}
 	}
 	return true
+}
+
+// hasStayedAwaySinceEmptying reports whether a broker lost the session of a device in an earlier restart, and the
+// device has not connected since. Its retained messages have then still gone to that broker.
+func (e evidence) hasStayedAwaySinceEmptying(device string, o *Outage) bool {
+	return e.hasOutage(func(earlier *Outage) bool {
+		cameBetween := func(c *Connection) bool { return c.Ready.After(earlier.Began) && c.Ready.Before(o.Began) }
+		return earlier.Do == EmptyBroker && earlier.Who == o.Who && earlier.Began.Before(o.Began) &&
+			slices.Contains(earlier.Held.Sessions, device) && e.findConnection(device, cameBetween) == nil
+	})
 }
 
 func (e evidence) hadUnknownSubscriptions() bool {
