@@ -26,6 +26,7 @@ func (n *Node) buildApplications(o Options, mux rpc.Mux) (err error) {
 	if n.listeners, err = n.newApplicationServer(o); err != nil {
 		return err
 	}
+	n.fence.WatchGroups(n.listeners.KeepsMessagesFor)
 	n.applications = applications.Overview{
 		Tables: n.tables, Peer: n.peer, ListLocal: n.listApplications, DisconnectLocal: n.listeners.Disconnect,
 		ListReordered: n.listeners.ListReordered, TakeUnsubscribed: n.listeners.TakeUnsubscribed,

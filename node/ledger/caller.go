@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -53,15 +54,23 @@ func (c *caller) sendOrders(orders []order) []error {
 		return slices.Repeat([]error{errStopped}, len(orders))
 	}
 	results := make([]error, len(orders))
-	for _, a := range fenceCall.Broadcast(c.tasks.ctx, c.peer, fenceRequest{c.tables.VisibleIndex(), orders}) {
-		if a.Err != nil {
-			return slices.Repeat([]error{fmt.Errorf("%w: %s", errUnconfirmed, a.Gateway)}, len(orders))
-		}
-		for _, i := range a.Reply.Busy {
+	fail := func(positions []int, reason error) {
+		for _, i := range positions {
 			if i >= 0 && i < len(results) {
-				results[i] = errUnconfirmed
+				results[i] = errors.Join(results[i], reason)
 			}
 		}
+	}
+	for _, a := range fenceCall.Broadcast(c.tasks.ctx, c.peer, fenceRequest{c.tables.VisibleIndex(), orders}) {
+		if a.Err != nil {
+			silent := fmt.Errorf("%w: %s", errUnconfirmed, a.Gateway)
+			for i := range results {
+				results[i] = errors.Join(results[i], silent)
+			}
+			continue
+		}
+		fail(a.Reply.Busy, errUnconfirmed)
+		fail(a.Reply.Keeping, fsm.ErrMessagesKept)
 	}
 	return results
 }

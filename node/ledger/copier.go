@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -47,6 +48,10 @@ type copyJob struct {
 	connected chan struct{} // closed when the switch is queued
 	connect   sync.Once     // closes it
 	finished  atomic.Bool   // an attempt has dealt with all sources
+
+	mu      sync.Mutex // guards the rest; see Ledger.DelayRetained
+	doubted bool
+	delayed fsm.OutdatedValues
 }
 
 // copyBeforeSwitch starts a copy from the place of the session. It waits for the first attempt, or until ctx ends.
@@ -159,15 +164,23 @@ func (c *copier) repeatCopy(ctx context.Context, o fsm.SessionOwner, failures in
 		c.postpone(o, from, failures)
 		return
 	}
-	subs, _ := c.o.Tables.Subscriptions(o)
-	if job := c.addJob(o, retained.NewCopy(c.o.Tables, o, from, s.At, subs), false); job != nil {
-		job.failures = failures
-		job.NoteSwitch()
-		job.connect.Do(func() { close(job.connected) })
-		c.runJob(job)
-	} else {
+	if !c.copyAfterSwitch(o, from, s.At, failures) {
 		c.postpone(o, from, failures)
 	}
+}
+
+// copyAfterSwitch runs a job to its end. It returns false if there is no room for one.
+func (c *copier) copyAfterSwitch(o fsm.SessionOwner, from, to fsm.Place, failures int) bool {
+	subs, _ := c.o.Tables.Subscriptions(o)
+	job := c.addJob(o, retained.NewCopy(c.o.Tables, o, from, to, subs), false)
+	if job == nil {
+		return false
+	}
+	job.failures = failures
+	job.NoteSwitch()
+	job.connect.Do(func() { close(job.connected) })
+	c.runJob(job)
+	return true
 }
 
 // nameJob leaves out the client identifier, because retained messages belong to the device's record.
@@ -209,8 +222,16 @@ func (c *copier) removeJob(job *copyJob) {
 
 func (c *copier) runJob(job *copyJob) {
 	defer c.removeJob(job)
+	defer c.noteCopies(job)
 	began := time.Now()
 	report, proven := c.attemptCopy(job, true)
+	if job.Queues = false; errors.Is(report.Err, retained.ErrDeferred) {
+		if !c.isAtTarget(job) {
+			return
+		}
+		job.NoteSwitch()
+		report, proven = c.attemptCopy(job, false)
+	}
 	for range dropAttempts {
 		if !report.Dropped || !sleep.For(job.ctx, copyPause+rand.N(copyPause)) || !c.isAtTarget(job) {
 			break
@@ -223,10 +244,15 @@ func (c *copier) runJob(job *copyJob) {
 		_, proven = c.attemptCopy(job, false)
 	}
 	if report.Err == nil && !proven && c.isAtTarget(job) {
-		c.awaitGateways(job, confirmWait)
+		if !c.awaitGateways(job, confirmWait) {
+			c.postpone(job.owner, allGateways, 0)
+		}
 		if c.isAtTarget(job) {
 			c.attemptCopy(job, false)
 		}
+	}
+	if job.endDoubt() && report.Err == nil && c.isAtTarget(job) {
+		_ = c.sendOwedValues(job) // the device's next SUBSCRIBE finds them too
 	}
 	if job.ctx.Err() != nil {
 		return
@@ -242,16 +268,33 @@ func (c *copier) runJob(job *copyJob) {
 	}
 }
 
+// noteCopies records the values that a job leaves at its target, in case the session has not followed them.
+func (c *copier) noteCopies(job *copyJob) {
+	if job.HasWritten() && c.o.Tables.Topology().Features >= fsm.Level7 {
+		c.writer.enqueue(fsm.SessionChange{Owner: job.owner, Copied: job.To}, nil)
+	}
+}
+
 func (c *copier) isAtTarget(job *copyJob) bool {
 	return job.ctx.Err() == nil && c.writer.isSessionAt(job.ctx, job.owner, job.To)
 }
 
 // awaitGateways waits until all gateways have applied the present tables and finished their publishes for the device.
-func (c *copier) awaitGateways(job *copyJob, limit time.Duration) {
+func (c *copier) awaitGateways(job *copyJob, limit time.Duration) (confirmed bool) {
 	ctx, cancel := context.WithTimeout(job.ctx, limit)
 	defer cancel()
-	for awaitResult(ctx, c.caller.tellAll(order{Key: job.owner.Key})) != nil && sleep.For(ctx, copyPause) {
+	for !c.askGateways(ctx, job.owner.Key) {
+		if !sleep.For(ctx, copyPause) {
+			return false
+		}
 	}
+	return true
+}
+
+// askGateways asks once. Kept messages are to groups, so they do not concern a copy.
+func (c *copier) askGateways(ctx context.Context, key fsm.DeviceKey) (confirmed bool) {
+	err := awaitResult(ctx, c.caller.tellAll(order{Key: key}))
+	return err == nil || errors.Is(err, fsm.ErrMessagesKept) && !errors.Is(err, errUnconfirmed)
 }
 
 // attemptCopy copies under a hold, which lasts until the switch and the outcome are written. proven says that no
@@ -263,7 +306,9 @@ func (c *copier) attemptCopy(job *copyJob, first bool) (report retained.Report, 
 		hold := order{Key: job.owner.Key, Hold: rand.Uint64() | 1}
 		defer c.caller.tellAll(order{Key: hold.Key, Hold: hold.Hold, Release: true})
 		holding, cancel := context.WithTimeout(job.ctx, holdWait)
-		proven = awaitResult(holding, c.caller.tellAll(hold)) == nil
+		if proven = awaitResult(holding, c.caller.tellAll(hold)) == nil; !proven {
+			job.beginDoubt()
+		}
 		cancel()
 		copying, cancel := context.WithDeadline(job.ctx, began.Add(holdLease))
 		report = job.Run(copying, c.o.Retained)
@@ -281,13 +326,15 @@ func (c *copier) attemptCopy(job *copyJob, first bool) (report retained.Report, 
 	proven = awaitResult(job.ctx, c.writeOutcomes(job, report)) == nil && proven && time.Since(began) < holdLease
 	if report.Err == nil && job.HasChannels() && job.OwesValues() {
 		c.awaitGateways(job, holdWait)
-		ctx, cancel := context.WithTimeout(job.ctx, holdLease)
-		defer cancel()
-		if err := job.SendOwedValues(ctx, c.o.Retained); err != nil {
-			proven = false
-		}
+		proven = c.sendOwedValues(job) == nil && proven
 	}
 	return report, proven
+}
+
+func (c *copier) sendOwedValues(job *copyJob) error {
+	ctx, cancel := context.WithTimeout(job.ctx, holdLease)
+	defer cancel()
+	return job.SendOwedValues(ctx, c.o.Retained)
 }
 
 // writeOutcomes queues the outcome for each source. The result is that of the last note.

@@ -30,11 +30,42 @@ func (l *Ledger) FindOutdated(o fsm.SessionOwner, at fsm.Place) (values fsm.Outd
 	return "", false
 }
 
-// IsCopy reports whether a message at a place is a copy of a retained one from the place of the session. It knows that
-// only between Prepare and the switch, and never blocks.
-func (l *Ledger) IsCopy(o fsm.SessionOwner, at fsm.Place, topic, payload string) bool {
+// IsWriting reports whether a copy to a place could overwrite a retained message that the device publishes now. It
+// never blocks.
+func (l *Ledger) IsWriting(o fsm.SessionOwner, at fsm.Place) bool {
 	job := l.copier.findJob(o)
-	return job != nil && job.To == at && job.IsFromLastStay(topic, payload)
+	return job != nil && job.To == at && job.IsWriting()
+}
+
+// DelayRetained reports whether a gateway that has missed the switch may have replaced a retained message at the old
+// place. The device must then not get it now: the copy sends it later if it is still current. It never blocks.
+func (l *Ledger) DelayRetained(o fsm.SessionOwner, at fsm.Place, topic, payload string) bool {
+	job := l.copier.findJob(o)
+	if job == nil || job.To != at {
+		return false
+	}
+	job.mu.Lock()
+	defer job.mu.Unlock()
+	if job.doubted {
+		job.delayed = job.delayed.With(topic, payload)
+	}
+	return job.doubted
+}
+
+// beginDoubt notes that another attempt will follow, because a value may have slipped to the old place.
+func (job *copyJob) beginDoubt() {
+	job.mu.Lock()
+	defer job.mu.Unlock()
+	job.doubted = true
+}
+
+// endDoubt passes the delayed values to the copy, and reports whether there are any.
+func (job *copyJob) endDoubt() bool {
+	job.mu.Lock()
+	defer job.mu.Unlock()
+	job.Owe(job.delayed)
+	job.doubted = false
+	return job.delayed != ""
 }
 
 // NoteRetained keeps an unfinished copy from undoing a retained message that was just published at a place. It returns

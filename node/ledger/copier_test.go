@@ -1,7 +1,9 @@
 package ledger
 
 import (
+	"context"
 	"maps"
+	"slices"
 	"testing"
 	"time"
 
@@ -197,4 +199,96 @@ func TestDeviceWaitsForWritesThatAreUnderWay(t *testing.T) {
 			w.t.Fatal("the device may publish while the copy still writes")
 		}
 	})
+}
+
+// giveUp is a connection that ends before the switch.
+func (w *world) giveUp(at fsm.Place) fsm.StoredSession {
+	ctx, cancel := context.WithCancel(w.t.Context())
+	w.Prepare(ctx, pump, at)
+	cancel()
+	return w.settle()
+}
+
+func (w *world) wantStored(at fsm.Place, want values) {
+	w.t.Helper()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !maps.Equal(w.stored[at], want) {
+		w.t.Fatalf("%v has %v, want %v", at, w.stored[at], want)
+	}
+}
+
+func TestCopyWithoutASwitchLeavesAFormerPlace(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.Write(&fsm.RaiseFeatures{Level: fsm.Level7})
+		if s := w.giveUp(east); len(s.Left) > 0 {
+			w.t.Fatalf("nothing was copied, but the session is %+v", s)
+		}
+		w.publish(values{"config": "1", "deleted": "1"})
+		// Applications get no values from a former place whose copy is complete.
+		if s := w.giveUp(east); s.At != west || len(s.Left) != 1 || s.Left[0].Place != east ||
+			!s.Left[0].Retained.Complete() || s.Left[0].Outcome.Waiting() {
+			w.t.Fatalf("the session is %+v", s)
+		}
+		w.publish(values{"config": "2", "deleted": ""})
+		w.arrive(east)
+		w.wantRetained(fsm.RetainedCopied, values{"config": "2"})
+	})
+}
+
+func TestCopyEntersNoOlderQueueBeforeTheSwitch(t *testing.T) {
+	simulate(t, func(w *world) {
+		subscribed := connectAt(west)
+		subscribed.Reset, subscribed.Subscribe = true, []fsm.Subscription{{Filter: prefix + "config", Options: 1}}
+		w.Note(subscribed, nil)
+		w.publish(values{"config": "1"})
+		w.arrive(east) // and the session at west is not drained
+		w.settle()
+		w.publish(values{"config": "2", "state": "2"})
+		w.giveUp(west)
+		w.wantStored(west, values{"config": "1", "state": "2"})
+		w.Prepare(w.t.Context(), pump, west)
+		w.wantHidden(west, "config", "1", true)
+		w.Note(connectAt(west), nil)
+		time.Sleep(backlogPause / 2)
+		w.wantStored(west, values{"config": "2", "state": "2"})
+		w.wantRetained(fsm.RetainedCopied, values{"config": "2", "state": "2"})
+	})
+}
+
+func TestValueOfAGatewayThatWasCutOffFollows(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.publish(values{"config": "1"})
+		w.cutOff.Store(true)
+		w.arrive(east)
+		time.Sleep(3 * gatewayWait)
+		w.store(west, values{"config": "2"})
+		w.cutOff.Store(false)
+		w.wantRetained(fsm.RetainedCopied, values{"config": "2"})
+	})
+}
+
+func TestDelayedValueIsSentIfItIsStillCurrent(t *testing.T) {
+	for _, cutOff := range []bool{false, true} {
+		simulate(t, func(w *world) {
+			w.publish(values{"same": "1", "replaced": "1"})
+			w.cutOff.Store(cutOff)
+			w.arrive(east)
+			w.store(west, values{"replaced": "2"})
+			for _, topic := range []string{"same", "replaced"} {
+				if w.DelayRetained(pump, east, prefix+topic, "1") != cutOff {
+					w.t.Fatalf("a gateway is cut off: %v, %s is delayed: %v", cutOff, topic, !cutOff)
+				}
+			}
+			w.mu.Lock()
+			w.published = nil
+			w.mu.Unlock()
+			w.settle()
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			if want := []string{"replaced=2", "same=1"}; cutOff && !slices.Equal(w.published, want) {
+				w.t.Fatalf("the device gets %q, want %q", w.published, want)
+			}
+		})
+	}
 }

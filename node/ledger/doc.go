@@ -6,6 +6,7 @@
 //     publishes for the device meanwhile.
 //   - [Ledger.Note] queues the switch, like every other change of a session. One goroutine writes the queue in batches.
 //   - [Ledger.Switch] returns when every gateway has applied the switch and finished its publishes to the old place.
+//     That includes messages to groups which it keeps while that broker is down ([Fence.WatchGroups]).
 //
 // Commands and application messages pass [Fence.BeginPublish], which counts a publish before it reads the place. So a
 // publish either sees the switch, or the confirmation waits for it.

@@ -34,12 +34,15 @@ type fenceRequest struct {
 
 type fenceReply struct {
 	Busy []int `cbor:"1,keyasint,omitempty"` // positions of the orders that still have publishes in flight
+	// Keeping has those for whose former places the gateway keeps a message to a group.
+	Keeping []int `cbor:"2,keyasint,omitempty"`
 }
 
 // Fence tracks the publishes of one gateway for devices whose sessions are carried. A nil Fence tracks nothing.
 type Fence struct {
 	tables   *fsm.Tables
 	handOver atomic.Pointer[transit.Link] // nil unless an upgrade runs
+	keeps    atomic.Pointer[func(fsm.Place) bool]
 
 	mu       sync.Mutex // guards the rest
 	inFlight map[fsm.DeviceKey][]*flight
@@ -64,6 +67,27 @@ func NewFence(tables *fsm.Tables) *Fence {
 		tables: tables, inFlight: map[fsm.DeviceKey][]*flight{}, holds: map[fsm.DeviceKey]*hold{},
 		needed: map[fsm.DeviceKey]uint64{},
 	}
+}
+
+// WatchGroups gives the fence a function that reports whether a message to a group still waits for a broker, although
+// others have taken it. A device that has left that broker may have subscribed too late at its new one.
+func (f *Fence) WatchGroups(keeps func(fsm.Place) bool) { f.keeps.Store(&keeps) }
+
+// listKeeping returns the positions of the orders whose devices have a session that waits for such a message.
+func (f *Fence) listKeeping(orders []order) (positions []int) {
+	keeps, answers := f.keeps.Load(), map[fsm.Place]bool{}
+	isOwed := func(l fsm.LeftPlace) bool {
+		if _, asked := answers[l.Place]; !asked && l.Outcome.Waiting() {
+			answers[l.Place] = (*keeps)(l.Place)
+		}
+		return l.Outcome.Waiting() && answers[l.Place]
+	}
+	for i, o := range orders {
+		if keeps != nil && o.Hold == 0 && slices.ContainsFunc(f.tables.StoredSession(o.Key, fsm.Tenant{}).Left, isOwed) {
+			positions = append(positions, i)
+		}
+	}
+	return positions
 }
 
 // BeginPublish returns where a message for a device must be published. The place is zero if nothing would carry the
@@ -136,6 +160,7 @@ func (f *Fence) applyOrders(ctx context.Context, orders []order) (reply fenceRep
 			reply.Busy = append(reply.Busy, i)
 		}
 	}
+	reply.Keeping = f.listKeeping(orders)
 	return reply
 }
 

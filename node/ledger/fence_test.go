@@ -104,3 +104,14 @@ func TestBusyDeviceFailsOnlyItsOwnSwitch(t *testing.T) {
 		}
 	})
 }
+
+func TestSwitchWaitsForAKeptGroupMessage(t *testing.T) {
+	simulate(t, func(w *world) {
+		for kept, want := range map[fsm.Place]error{west: fsm.ErrMessagesKept, east: nil} {
+			w.fence.WatchGroups(func(at fsm.Place) bool { return at == kept })
+			if err := w.Switch(w.t.Context(), connectAt(east)); !errors.Is(err, want) {
+				w.t.Errorf("with a message for %v: %v", kept, err)
+			}
+		}
+	})
+}

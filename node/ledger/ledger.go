@@ -92,7 +92,7 @@ func (l *Ledger) Prepare(ctx context.Context, o fsm.SessionOwner, to fsm.Place) 
 }
 
 // Switch writes a change with Connect. It returns nil once no gateway can publish to the former place any more. It may
-// be repeated.
+// be repeated. Its error includes fsm.ErrMessagesKept if that is one of the reasons.
 func (l *Ledger) Switch(ctx context.Context, c fsm.SessionChange) error {
 	written := make(chan error, 1)
 	l.Note(c, func(err error) { written <- err })

@@ -82,7 +82,7 @@ func (f *Fence) answerForBoth(ctx context.Context, r fenceRequest) (fenceReply, 
 		if err != nil && !errors.Is(err, transit.ErrGone) {
 			return fenceReply{}, err
 		}
-		reply.Busy = append(reply.Busy, old.Busy...)
+		reply.Busy, reply.Keeping = append(reply.Busy, old.Busy...), append(reply.Keeping, old.Keeping...)
 	}
 	return reply, nil
 }

@@ -49,6 +49,8 @@ type world struct {
 	mu     sync.Mutex
 	stored map[fsm.Place]values
 	delay  map[fsm.Place]time.Duration // of the answers
+
+	published []string // by copies, as topic=payload
 }
 
 func simulate(t *testing.T, test func(*world)) {
@@ -107,6 +109,9 @@ func (w *world) Exchange(ctx context.Context, at fsm.Place, r retained.Request) 
 		}
 		if topic, ofDevice := strings.CutPrefix(m.Topic, prefix); ofDevice {
 			w.store(at, values{topic: m.Payload})
+			w.mu.Lock()
+			w.published = append(w.published, topic+"="+m.Payload)
+			w.mu.Unlock()
 		} else {
 			w.records.Store(recordKey{at, m.Topic}, m.Payload)
 		}

@@ -64,7 +64,7 @@ func (w *writer) enqueue(c fsm.SessionChange, done func(error)) {
 	w.metrics.countOutcomes(&c)
 	c.Owner.ClientID = strings.ToValidUTF8(c.Owner.ClientID, "")
 	if w.o.Tables.Topology().Features < fsm.Level7 {
-		c.From = fsm.Place{}
+		c.DropLevel7()
 	}
 	n := &note{SessionChange: c, done: done, queued: time.Now()}
 	err := c.Validate()
@@ -256,7 +256,8 @@ func (w *writer) altersTables(c fsm.SessionChange) bool {
 func mergeNotes(batch []*note) (changes []fsm.SessionChange) {
 	last := map[fsm.DeviceKey]int{}
 	for _, n := range batch {
-		onlySubscribes := !n.Connect && !n.Reset && !n.Incomplete && len(n.Unsubscribe) == 0 && n.Left == fsm.Place{}
+		onlySubscribes := !n.Connect && !n.Reset && !n.Incomplete && len(n.Unsubscribe) == 0 &&
+			n.Left == fsm.Place{} && n.Copied == fsm.Place{}
 		if i, ok := last[n.Owner.Key]; ok && onlySubscribes {
 			if c := &changes[i]; c.Owner == n.Owner && c.At == n.At && c.Size()+n.size < fsm.MaxSubscriptionBytes {
 				c.Subscribe = slices.Concat(c.Subscribe, n.Subscribe)

@@ -58,6 +58,9 @@ type Report struct {
 	Dropped bool
 }
 
+// ErrDeferred is the Report.Err of a run that has left values for after the switch. See Copy.Queues.
+var ErrDeferred = errors.New("some values wait for the switch")
+
 // maxReported bounds the lists of a Report.
 const maxReported = 10
 
@@ -68,6 +71,10 @@ type Copy struct {
 	Sources []fsm.Place
 	// TargetRead, if set, is called in each run after it has read the target for the first time.
 	TargetRead func()
+	// Queues says that To has a session of the device with older messages. It would queue a copy there, ahead of the
+	// messages at From. So a run leaves out the values that the device subscribes to, and ends with [ErrDeferred].
+	// Change it only between runs.
+	Queues bool
 	// Cache may be nil. Copies that share one spare the brokers the questions that are the same for all devices.
 	Cache *Cache
 
@@ -79,7 +86,7 @@ type Copy struct {
 	subscribed []string // all its filters
 	switched   atomic.Bool
 	writing    atomic.Bool
-	newer      atomic.Pointer[fsm.OutdatedValues] // see IsFromLastStay
+	wrote      atomic.Bool
 	outdated   atomic.Pointer[fsm.OutdatedValues] // nil once a run has dealt with all sources
 
 	// What the tables said at the start.
@@ -96,7 +103,8 @@ type Copy struct {
 	targetRead time.Time         // when To was listed last
 	marks      map[string]string // payloads of the marks at To that record includes, by the changed topic
 	suspects   fsm.OutdatedValues
-	wasHidden  bool // subscribers may have missed the suspects
+	wasHidden  bool               // subscribers may have missed the suspects
+	delayed    fsm.OutdatedValues // see Owe
 	conflicts  []string
 }
 
@@ -117,6 +125,7 @@ func NewCopy(tables *fsm.Tables, o fsm.SessionOwner, from, to fsm.Place, subscri
 		switch {
 		case topo.SharesSessions(left.Place, to):
 			c.returning, c.unmerged = true, !left.Retained.Complete()
+			c.Queues = c.arriving && left.Outcome.Waiting()
 		case left.Place != from && !left.Retained.Complete() && topo.CanCopyRetained(left, to) &&
 			topo.ClusterByID(left.Cluster).ReachesRetained():
 			c.Sources = append(c.Sources, left.Place)
@@ -160,22 +169,8 @@ func (c *Copy) Outdated() (values fsm.OutdatedValues, unfinished bool) {
 	return "", false
 }
 
-// IsFromLastStay reports whether a value or a deletion is from the device's stay at From. If the target sends it to a
-// session, a copy has published it there. Any goroutine may call it.
-func (c *Copy) IsFromLastStay(topic, payload string) bool {
-	newer := c.newer.Load()
-	return newer != nil && newer.Names(topic, payload)
-}
-
-func (c *Copy) noteLastStay(source *holding) {
-	var newer fsm.OutdatedValues
-	for topic, v := range source.record.Topics {
-		if v.Stay == source.record.Stay {
-			newer = newer.With(topic, source.Messages[topic].Payload)
-		}
-	}
-	c.newer.Store(&newer)
-}
+// HasWritten reports whether a run may have stored a value at the target. Any goroutine may call it.
+func (c *Copy) HasWritten() bool { return c.wrote.Load() }
 
 func (c *Copy) hideSuspects() {
 	values := c.suspects
@@ -227,7 +222,10 @@ func (c *Copy) Run(ctx context.Context, brokers Brokers) Report {
 }
 
 // OwesValues reports whether the finished copy has found values to be current that subscribers may have missed.
-func (c *Copy) OwesValues() bool { return c.owed || c.wasHidden && c.suspects != "" }
+func (c *Copy) OwesValues() bool { return c.owed || c.wasHidden && c.suspects != "" || c.delayed != "" }
+
+// Owe adds values that a gateway has kept from the device. Call it between runs.
+func (c *Copy) Owe(values fsm.OutdatedValues) { c.delayed = c.delayed.Join(values) }
 
 // SendOwedValues sends these values as live messages. Call it once no gateway hides them any more.
 func (c *Copy) SendOwedValues(ctx context.Context, brokers Brokers) error {
@@ -238,12 +236,13 @@ func (c *Copy) SendOwedValues(ctx context.Context, brokers Brokers) error {
 	r := Request{live: true}
 	for _, topic := range target.listTopics() {
 		m := target.Messages[topic]
-		if c.wasHidden && c.suspects.Hides(topic, m.Payload) || c.owed && matchesAny(c.subscribed, topic) {
+		if c.wasHidden && c.suspects.Hides(topic, m.Payload) || c.owed && matchesAny(c.subscribed, topic) ||
+			c.delayed.Hides(topic, m.Payload) {
 			r.Publish = append(r.Publish, m)
 		}
 	}
 	if _, err = brokers.Exchange(ctx, c.To, r); err == nil {
-		c.owed, c.suspects = false, ""
+		c.owed, c.suspects, c.delayed = false, "", ""
 	}
 	return err
 }

@@ -27,6 +27,7 @@ type run struct {
 	stayed     []string // shared topics and filters
 	unreadable bool     // the channel may not read a copy back
 	dropped    bool     // the record or a shared value was not stored
+	deferred   bool     // see Copy.Queues
 }
 
 // choice is the latest change of a topic among all brokers.
@@ -58,7 +59,7 @@ func (r *run) mergeSources(ctx context.Context) error {
 			return err
 		}
 	}
-	if len(r.record.Topics) > 0 || r.target.stored.Payload != "" || failure != nil {
+	if len(r.record.Topics) > 0 || r.target.stored.Payload != "" || failure != nil || r.deferred {
 		r.storeRecord(ctx)
 	}
 	for _, h := range sources {
@@ -66,6 +67,8 @@ func (r *run) mergeSources(ctx context.Context) error {
 	}
 	if failure != nil {
 		r.asked = r.Sources[len(sources)]
+	} else if r.deferred {
+		return ErrDeferred
 	}
 	return failure
 }
@@ -109,7 +112,6 @@ func (r *run) applyLatest(ctx context.Context, sources []*holding) error {
 		r.unlisted = slices.Concat(r.unlisted, h.Unlisted, h.hidden)
 	}
 	defer r.recordSources(ctx, sources)()
-	r.noteLastStay(sources[0])
 	if r.switched.Load() || len(r.target.Unlisted) > 0 {
 		if err := r.readTarget(ctx, known); err != nil {
 			return err
@@ -129,6 +131,9 @@ func (r *run) applyLatest(ctx context.Context, sources []*holding) error {
 		case len(sources) < len(r.Sources) && r.isDoubtful(c, sources[c.source]):
 			// The value waits at its broker, and that counts as unfinished too.
 			r.sources, r.suspects = r.sources[:min(len(r.sources), c.source)], r.suspects.With(topic, c.message.Payload)
+			delete(choices, topic)
+		case r.Queues && matchesAny(r.subscribed, topic):
+			r.sources, r.deferred = nil, true
 			delete(choices, topic)
 		default:
 			if writes = append(writes, c.message); exists && r.record.Topics[topic].Stay == foreign {
@@ -224,7 +229,9 @@ func (r *run) isDoubtful(c choice, source *holding) bool {
 
 // writeChoices makes the writes, and records the choices that the target has afterwards.
 func (r *run) writeChoices(ctx context.Context, choices map[string]choice, writes []Message) error {
-	r.asked = r.To
+	if r.asked = r.To; len(writes) > 0 {
+		r.wrote.Store(true)
+	}
 	result, err := storeMessages(ctx, r.brokers, r.To, writes, r.target.Messages)
 	if err != nil {
 		return err

@@ -4,10 +4,10 @@
 // device's subscriptions (notes.go), also where no cluster carries sessions. If the session is at another broker, a
 // source, it also starts a transfer (transfer.go). That resumes the old session (source.go), subscribes at the target
 // (restore.go), answers the device (greeting.go), switches the publishes (switch.go), and drains and deletes the old
-// session (drain.go, proof.go). It shows both brokers to the relay as one (layer.go, merge.go).
+// session (drain.go, proof.go, echo.go, stall.go). It shows both brokers to the relay as one (layer.go, merge.go).
 //
-// The package stores neither messages nor credentials, and acknowledges no queued message in the device's place.
-// Everything about one device runs on its event loop. DESIGN.md has the reasons.
+// The package stores neither messages nor credentials, and acknowledges a message in the device's place only if the
+// device gets it another way. Everything about one device runs on its event loop. DESIGN.md has the reasons.
 package carry
 
 import (
@@ -137,6 +137,9 @@ func (c *Carrier) Attach(a Arrival, pair *relay.Pair, answer []byte) []byte {
 	}
 	n := &notes{ledger: c.ledger, owner: a.Owner, at: a.At, version: connect.Version}
 	arrived := fsm.SessionChange{Connect: true, Clean: !persistent, From: stored.At}
+	if topo.Features >= fsm.Level7 {
+		arrived.Login = fsm.DigestLogin(connect.Username)
+	}
 	from := c.tables.SessionSources(a.Owner.Key, a.Owner.Tenant, a.At)
 	if persistent || len(from) > 0 {
 		pair.Tally = pair.Tally.WithTap(n)

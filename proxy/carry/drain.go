@@ -9,9 +9,12 @@ func (s *source) takePacket(p piece) {
 	switch {
 	case s.state == resuming:
 		s.takeConnack(p)
+	case s.state == leaving && p.kind == mqtt.PUBLISH:
+		s.proof.echo.noteMissed(p)
 	case s.state != draining, s.proof.takePacket(p):
 	case p.kind == mqtt.PUBLISH, p.kind == mqtt.PUBREL, p.kind == 0:
 		s.absent = false // whatever its CONNACK said
+		s.proof.noteMessage(p)
 		s.t.layer.add(&s.feed, p)
 	case p.more:
 		s.leave(fsm.CarryInterrupted) // no other packet has a reason to be this long
@@ -24,7 +27,7 @@ func (s *source) takePacket(p piece) {
 func (s *source) passAck(ack []byte) {
 	if s.state == draining {
 		s.link.send(ack)
-		s.proof.noteAck(mqtt.TypeOf(ack[0]))
+		s.proof.noteAck(ack)
 	}
 }
 
@@ -46,6 +49,8 @@ func (s *source) isWorthWaitingFor() bool {
 		return !t.hasPassed(waits.outage, s.outage)
 	case s.state != draining:
 		return false
+	case s.awaitsKept():
+		return true
 	case s.proof.drained && !s.proof.lagsBehind():
 		return false
 	case !t.isSwitched() && s.proof.caughtUp && (s != t.holder || t.hasPassed(waits.slow, t.announced)):
@@ -59,10 +64,12 @@ func (s *source) advanceDrain() {
 	s.proof.advance()
 	if gone && !s.feed.isIdle() && s.proof.hasDeliveredQueue() && s.link.in.atBoundary() {
 		// Group messages have come since. Waiting for the next connection would not end, because more come meanwhile.
-		s.proof.sealed, s.feed.queue, s.feed.bytes = true, nil, 0
+		s.proof.sealed, s.proof.ignored, s.feed.queue, s.feed.bytes = true, true, nil, 0
 		t.layer.abandonIDs(&s.feed)
 	}
 	switch {
+	case gone && !t.layer.kicked && s.continueWithoutDevice():
+		s.leave(fsm.CarryNotEmpty)
 	case t.layer.kicked, gone && !s.feed.isIdle(), s.feed.open > 0 && t.hasPassed(waits.ack, s.feed.progress):
 		s.leave(fsm.CarryInterrupted)
 	case s.link.err != nil && s.proof.stage == pinging:
@@ -107,6 +114,8 @@ func (s *source) deleteSession() {
 	case t.connect.Version == mqtt.V5:
 		s.link.send(mqtt.AppendSessionEnd(nil))
 		s.enter(deleting)
+	case s.needsSweep():
+		s.beginSweep()
 	case s.eraser == nil:
 		s.eraser = dialPlace(t, s.place, &s.feed, s.takeDeletion)
 	case s.eraser.err != nil:
@@ -142,6 +151,7 @@ func (s *source) takeDeletion(p piece) {
 	case !connack.Success():
 		s.leave(fsm.CarryRefused)
 	default:
+		s.erased = true
 		s.leave(s.judgeCarry())
 		s.eraser.send(mqtt.ClientDisconnect(s.t.connect.Version))
 	}

@@ -269,3 +269,20 @@ func TestBrokersThatShareSessionsUndeclared(t *testing.T) {
 	device.expect(w.connack(true, 0))
 	w.expectOutcome("west", fsm.CarryShared)
 }
+
+func TestKeptGroupMessageComesBeforeNewerOnes(t *testing.T) {
+	w := newWorld(t, mqtt.V5, 1)
+	w.Note(fsm.SessionChange{Owner: pump, At: w.place("east"), Connect: true}, nil)
+	w.kept.Store(true)
+	device, east := w.arrive("east", true)
+	west := w.resume("west")
+	west.send(w.connack(true, 0))
+	device.expect(w.connack(true, 0))
+	w.awaitProof("an empty queue", func(p *proof) bool { return p.caughtUp && p.source.t.kept })
+	east.send(w.message(0, 0, "second"))
+	device.expectNothing()
+	west.send(w.message(0, 0, "first"))
+	w.kept.Store(false)
+	w.finishDrain(west)
+	device.expect(w.message(0, 0, "first"), w.message(0, 0, "second"))
+}

@@ -90,3 +90,7 @@ func (f *feed) isFull() bool { return f.bytes >= maxQueuedBytes }
 
 // isIdle reports whether the device has received and acknowledged all that the broker has sent.
 func (f *feed) isIdle() bool { return len(f.queue) == 0 && f.open == 0 }
+
+// isRetained and isResent read the flags of a PUBLISH.
+func isRetained(p piece) bool { return p.data[0]&0x01 != 0 }
+func isResent(p piece) bool   { return p.data[0]&0x08 != 0 }

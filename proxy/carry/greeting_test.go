@@ -158,3 +158,46 @@ func TestStatedFiltersAloneAreNoSession(t *testing.T) {
 	east.grant(1)
 	device.expect(w.connack(false, 0))
 }
+
+// newGuestWorld has a session that is known to belong to the user "u", and connects as another one.
+func newGuestWorld(t *testing.T, clean bool) *world {
+	w := newWorld(t, mqtt.V311, 1)
+	w.tables.Write(&fsm.RaiseFeatures{Level: fsm.Level7})
+	w.arrive("west", true)
+	w.connect.Username, w.connect.CleanStart = []byte("guest"), clean
+	return w
+}
+
+func TestSilentBrokerAdmitsNoOtherLogin(t *testing.T) {
+	for _, tc := range []struct{ clean, down bool }{{true, true}, {true, false}, {false, true}, {false, false}} {
+		w := newGuestWorld(t, tc.clean)
+		guest, _ := w.arrive("east", false)
+		west := w.accept("west")
+		if west.next(); tc.down {
+			west.close()
+		} else {
+			w.shorten(&w.carrier.timing.login)
+		}
+		guest.expect(w.connack(false, 0))
+		if w.awaitEnd(); !w.isSessionAt("west") || w.prepared.Load() {
+			t.Fatalf("%+v: the guest has the session", tc)
+		}
+
+		w.onLoop(func() { w.carrier.timing.login = never })
+		w.connect.Username, w.connect.CleanStart = []byte("u"), false
+		device, _, west := w.beginMove()
+		west.send(w.message(0, 0, "old"))
+		device.expect(w.message(0, 0, "old"))
+	}
+}
+
+func TestOnlyTheSameLoginDiscardsAQueueThatCannotBeReached(t *testing.T) {
+	for user, want := range map[string]fsm.CarryOutcome{"u": fsm.CarryCleanStart, "guest": fsm.CarryRefused} {
+		w := newGuestWorld(t, true)
+		w.Note(fsm.SessionChange{Owner: pump, At: w.place("east"), Connect: true, Login: fsm.DigestLogin([]byte("u"))}, nil)
+		w.connect.Username = []byte(user)
+		w.arrive("east", false)
+		w.accept("west").close()
+		w.expectOutcome("west", want)
+	}
+}

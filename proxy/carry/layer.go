@@ -46,7 +46,7 @@ func newLayer(t *transfer, conn *event.Conn, connack []byte) *layer {
 	}
 	l.target.send = func(b []byte) { l.toTarget = append(l.toTarget, b...) }
 	l.feeds = append(l.feeds, &l.target)
-	l.order = l.feeds
+	l.order, l.skips = l.feeds, l.skipOvertaken
 	conn.Wrap(l)
 	return l
 }
@@ -73,6 +73,7 @@ func (l *layer) Read(p []byte) (int, error) {
 	if carried > 0 {
 		l.t.carrier.messages.Add(uint64(carried))
 	}
+	l.flushUplink() // fill may have hidden a message
 	l.err = cmp.Or(l.err, err)
 	switch n := copy(p, l.out); {
 	case n > 0:
@@ -142,6 +143,11 @@ func (l *layer) hideMessage(p piece) bool {
 	if unasked := head.Retain && l.hidesRetained; !unasked && !isMarker(head.Topic) && !l.isOutdated(p) {
 		return false
 	}
+	l.acknowledgeHidden(p)
+	return true
+}
+
+func (l *layer) acknowledgeHidden(p piece) {
 	switch p.qos {
 	case 1:
 		l.inject(mqtt.AppendAck(nil, mqtt.PUBACK, p.id))
@@ -149,7 +155,6 @@ func (l *layer) hideMessage(p piece) bool {
 		l.hidden[p.id] = true
 		l.inject(mqtt.AppendAck(nil, mqtt.PUBREC, p.id))
 	}
-	return true
 }
 
 // flush writes what is due to the target, and has the relay fetch what is due to the device.

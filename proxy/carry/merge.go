@@ -17,8 +17,8 @@ var errCutShort = errors.New("the old broker closed in the middle of a message")
 type merger struct {
 	feeds []*feed // oldest session first, the target last
 	order []*feed // those that may deliver now, in their order; usually all
-	// holds, if set, reports whether the first packet of a feed must wait.
-	holds  func(*feed) bool
+	// skips, if set, sees each packet that is about to go to the device, and reports whether it must not.
+	skips  func(*feed, piece) bool
 	window int    // the device's Receive Maximum
 	out    []byte // ready for the device
 	urgent []byte // whole packets that overtake the feeds
@@ -45,12 +45,11 @@ func newMerger(window uint16) merger {
 
 // add takes a PUBLISH, a PUBREL or a part of a long packet from a broker.
 func (m *merger) add(f *feed, p piece) {
-	const dup = 0x08
 	if p.kind == mqtt.PUBREL && m.open[p.id] == f && !p.more {
 		m.urgent = append(m.urgent, p.data...)
 		return
 	}
-	if p.kind == mqtt.PUBREL || p.qos == 2 && p.data[0]&dup != 0 {
+	if p.kind == mqtt.PUBREL || p.qos == 2 && isResent(p) {
 		if other, seen := m.resent[p.id]; seen && other != f {
 			m.resent[p.id] = nil // either one
 		} else {
@@ -77,6 +76,9 @@ func (m *merger) fill(now time.Time, limit int) (carried int, err error) {
 			break
 		}
 		p := f.pop()
+		if m.skips != nil && m.skips(f, p) {
+			continue
+		}
 		if p.id != 0 && m.open[p.id] == nil {
 			m.releaseIfInDoubt(f, p)
 			m.open[p.id] = f
@@ -95,7 +97,7 @@ func (m *merger) fill(now time.Time, limit int) (carried int, err error) {
 // chooseFeed returns the feed whose first packet may go to the device now, or nil.
 func (m *merger) chooseFeed() *feed {
 	for _, f := range m.order {
-		if len(f.queue) > 0 && (m.holds == nil || !m.holds(f)) {
+		if len(f.queue) > 0 {
 			id := f.queue[0].id
 			// The target alone keeps the limit itself.
 			hasRoom := len(m.open) < m.window || len(m.open) == f.open && f == m.feeds[len(m.feeds)-1]

@@ -3,7 +3,6 @@ package carry
 import (
 	"bytes"
 	"cmp"
-	"crypto/rand"
 	"crypto/sha256"
 	"fmt"
 	"time"
@@ -45,7 +44,7 @@ const (
 //     recognised by granting no QoS 2. It follows a quiet round, because it could push a message out of a full queue.
 //
 // NATS resends unacknowledged messages after a wait that its operator chooses. So the proof leaves the marker
-// unacknowledged there: when it comes again, all earlier messages have come again too.
+// unacknowledged there: when it comes again, all earlier messages have come again too (echo.go).
 //
 // A group topic can keep a session busy for ever. Its messages reach the target too, so the source is ignored once the
 // proof is sealed.
@@ -70,7 +69,9 @@ type proof struct {
 	needsMarker  bool
 	resendsLate  bool // the broker may be NATS
 	refused      bool // it has refused the marker's filter
+	ignored      bool // a message has come since the seal
 	stall        stall
+	echo         echo
 }
 
 func (p *proof) begin(keepAlive uint16) {
@@ -89,8 +90,10 @@ func (p *proof) noteDrained() {
 	}
 }
 
-func (p *proof) noteAck(kind mqtt.PacketType) {
-	if kind == mqtt.PUBACK || kind == mqtt.PUBCOMP {
+func (p *proof) noteAck(ack []byte) {
+	if kind := mqtt.TypeOf(ack[0]); kind == mqtt.PUBACK || kind == mqtt.PUBCOMP {
+		id, _ := mqtt.ParseAck(ack)
+		delete(p.echo.open, id)
 		p.freed, p.owed = true, p.owed-1
 	}
 }
@@ -98,6 +101,7 @@ func (p *proof) noteAck(kind mqtt.PacketType) {
 // takePacket sees every packet of the source, and reports whether it is kept from the device.
 func (p *proof) takePacket(in piece) bool {
 	if p.sealed && (in.kind == mqtt.PUBLISH || in.kind == 0) {
+		p.ignored = true
 		return true
 	}
 	if in.kind == mqtt.PUBLISH || in.kind == mqtt.PUBREL || in.kind == 0 {
@@ -109,6 +113,7 @@ func (p *proof) takePacket(in piece) bool {
 	case in.kind == mqtt.PINGRESP:
 		p.awaited, p.caughtUp = false, p.caughtUp || p.quiet
 		p.stall.endRound(p.quiet)
+		p.echo.rested = p.echo.rested || p.quiet && p.stage >= echoing
 	case in.kind == mqtt.SUBACK:
 		p.takeSuback(in.data)
 	case in.kind == mqtt.PUBLISH:
@@ -136,6 +141,9 @@ func (p *proof) takeMarker(in piece) bool {
 			p.enter(echoing)
 			return true
 		}
+		if p.stage == echoing && p.echo.needsAnother() {
+			return true
+		}
 		p.stall.noteMarker(in.id)
 		p.enter(marked)
 	}
@@ -155,8 +163,9 @@ func (p *proof) takeSuback(packet []byte) {
 		p.refused = true
 		p.enter(marking)
 	default:
-		p.needsMarker, p.nonce = codes[0] < 2 || p.resendsLate, []byte(rand.Text())
-		p.stall.possible = !p.needsMarker
+		p.setMarker(makeMarker())
+		p.needsMarker = codes[0] < 2 || p.resendsLate
+		p.stall.possible = !p.needsMarker && s.t.connect.Version != mqtt.V5
 		marker := mqtt.Publish{Topic: p.topic, Payload: p.nonce, QoS: 1, ID: idMarker}
 		s.link.send(mqtt.AppendPublish(nil, s.t.connect.Version, marker))
 		p.quiet = false
@@ -183,7 +192,6 @@ func (p *proof) advance() {
 		}
 		s.link.send(mqtt.AppendPing(nil))
 	case !ready || !p.isQuiet() || p.stall.possible:
-	case p.stage == pinging && s.retried && !t.hasPassed(waits.recovery, s.since):
 	case p.stage == pinging && s.link.cluster.Spec.Driver == fsm.DriverEMQX:
 		// EMQX needs no marker, and can be set to disconnect a client that tries a forbidden topic.
 		p.enter(marking)

@@ -31,17 +31,9 @@ func TestForbiddenMarker(t *testing.T) {
 		_, _, west := w.beginMove()
 		if west.grant(code); code == 2 {
 			west.next()
-			west.takeNudges()
 		}
 		w.expectDeletion(west)
 		w.expectOutcome("west", fsm.CarryDone)
-	}
-}
-
-func (p *peer) takeNudges() {
-	p.w.Helper()
-	for range mosquittoQueue / mosquittoWindow {
-		p.grant(2)
 	}
 }
 
@@ -53,7 +45,7 @@ func TestForbiddenMarkerWithMQTT3(t *testing.T) {
 		west.grant(0x80)
 		west.grant(0x80)
 		if w.answerDialect("west", speaksV5); speaksV5 {
-			w.expectDeletion(west)
+			w.acceptSweep().expect(sessionEnd)
 			w.expectOutcome("west", fsm.CarryDone)
 			continue
 		}

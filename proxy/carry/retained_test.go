@@ -8,6 +8,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+	"github.com/turnout-mqtt/turnout/test/harness/await"
 )
 
 const config = "devices/pump/config"
@@ -18,6 +19,8 @@ type guardedWorld struct {
 	outdated fsm.OutdatedValues
 	finished atomic.Bool
 	noted    chan string
+
+	writing, doubted atomic.Bool
 }
 
 func guardValues(w *world, payloads ...string) *guardedWorld {
@@ -36,8 +39,10 @@ func (g *guardedWorld) FindOutdated(fsm.SessionOwner, fsm.Place) (fsm.OutdatedVa
 	return g.outdated, true
 }
 
-func (*guardedWorld) IsCopy(_ fsm.SessionOwner, _ fsm.Place, _, payload string) bool {
-	return payload == "copy"
+func (g *guardedWorld) IsWriting(fsm.SessionOwner, fsm.Place) bool { return g.writing.Load() }
+
+func (g *guardedWorld) DelayRetained(fsm.SessionOwner, fsm.Place, string, string) bool {
+	return g.doubted.Load()
 }
 
 func (g *guardedWorld) NoteRetained(_ context.Context, _ fsm.SessionOwner, _ fsm.Place, topic string, payload []byte) {
@@ -75,15 +80,53 @@ func TestOutdatedRetainedMessagesAreHidden(t *testing.T) {
 	})
 }
 
-func TestCopyDoesNotOvertakeTheQueue(t *testing.T) {
+func TestReplacedValueDoesNotFollowItsSuccessor(t *testing.T) {
+	for _, tc := range []struct {
+		last            string
+		doubted, hidden bool
+	}{{"newer", true, true}, {"newer", false, false}, {"copied", true, false}} {
+		w := newWorld(t, mqtt.V5, 1)
+		g := guardValues(w)
+		g.finished.Store(true)
+		g.doubted.Store(tc.doubted)
+		device, east, west := w.beginMove()
+		east.send(w.retained(1, commands, "copied"), w.message(0, 0, "live"))
+		west.send(w.message(0, 0, tc.last))
+		w.finishDrain(west)
+		if device.expect(w.message(0, 0, tc.last)); tc.hidden {
+			east.expect(acked(mqtt.PUBACK, 1))
+		} else {
+			device.expect(w.retained(1, commands, "copied"))
+		}
+		device.expect(w.message(0, 0, "live"))
+	}
+}
+
+func TestValueOfTheDeviceWaitsForTheCopy(t *testing.T) {
 	w := newWorld(t, mqtt.V5, 1)
-	guardValues(w).finished.Store(true)
+	g := guardValues(w)
+	g.writing.Store(true)
+	device, east, _ := w.beginMove()
+	device.send(w.retained(1, config, "mine"))
+	await.True(t, "the message to wait", func() bool {
+		return w.inspect(func(t *transfer) bool { return len(t.layer.toTarget) > 0 })
+	})
+	g.writing.Store(false)
+	east.expect(w.retained(1, config, "mine"))
+}
+
+func TestValuePublishedBeforeTheSwitchIsFetchedLater(t *testing.T) {
+	w := newWorld(t, mqtt.V5, 1)
 	w.Note(fsm.SessionChange{Owner: pump, At: w.place("east"), Connect: true}, nil) // west was not drained
+	w.Note(fsm.SessionChange{Owner: pump, Left: w.place("west"), Retained: fsm.RetainedCopied}, nil)
 	device, west := w.arrive("west", true)
-	west.send(w.message(0, 0, "first"), w.message(0, 0, "copy"))
-	east := w.resume("east")
-	east.send(w.connack(true, 0), w.message(0, 0, "second"))
+	west.send(w.message(1, 1, "first"))
+	w.resume("east").send(w.connack(true, 0))
 	west.grant(1)
-	w.finishDrain(east)
-	device.expect(w.connack(true, 0), w.message(0, 0, "first"), w.message(0, 0, "second"), w.message(0, 0, "copy"))
+	device.expect(w.connack(true, 0), w.message(1, 1, "first"))
+	device.send(w.retained(1, config, "mine"))
+	west.expect(w.retained(1, config, "mine"))
+	if s := w.tables.StoredSession(pump.Key, pump.Tenant); !w.isSessionAt("east") || s.Left[0].Retained.Complete() {
+		t.Errorf("no copy will read west: %+v", s)
+	}
 }

@@ -2,7 +2,6 @@ package carry
 
 import (
 	"cmp"
-	"slices"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -37,6 +36,10 @@ type source struct {
 	denies        bool // the broker said so, when it was first asked
 	accepted      bool // it has accepted the login
 	refusedBefore bool // it refused the login of an earlier connection
+	erased        bool // it has accepted a clean start
+	swept         bool // see sweep
+
+	marker uint32 // of an earlier connection, until the first attempt takes it; see echo
 
 	retryAt time.Time // zero unless another attempt follows
 	outage  time.Time // since when the broker has been failing or silent
@@ -52,6 +55,7 @@ type attempt struct {
 	since    time.Time // of the state
 	proof    proof
 	question question
+	sweep    sweep
 
 	link     *link           // resumes the session
 	eraser   *link           // deletes it with a clean start
@@ -65,9 +69,12 @@ type attempt struct {
 
 func newSource(t *transfer, place fsm.Place, stored *fsm.StoredSession) *source {
 	s := &source{t: t, place: place, absent: stored.Clean && place == stored.At}
-	s.refusedBefore = slices.ContainsFunc(stored.Left, func(l fsm.LeftPlace) bool {
-		return l.Place == place && l.Outcome == fsm.CarryRefused
-	})
+	for _, l := range stored.Left {
+		if l.Place == place {
+			s.refusedBefore, s.marker = l.Outcome == fsm.CarryRefused, l.Marker
+			t.forgetMarker(l)
+		}
+	}
 	s.feed.send = s.passAck
 	return s
 }
@@ -95,10 +102,7 @@ func (s *source) begin() {
 		s.skip(fsm.CarryShared)
 	default:
 		s.link = dialPlace(t, s.place, &s.feed, s.takePacket)
-		connect := t.connect
-		if connect.ReceiveMaximum < mosquittoWindow { // see stall; the merger keeps the device's limit
-			connect = mqtt.WithoutReceiveMaximum(connect)
-		}
+		connect := mqtt.WithLargestWindow(t.connect) // see stall; the merger keeps the device's limit
 		s.link.send(mqtt.AppendReplay(nil, connect, cmp.Or(connect.SessionExpiry, fallbackExpiry)))
 		s.enter(resuming)
 	}
@@ -128,6 +132,10 @@ func (s *source) takeConnack(p piece) {
 		}
 		s.targetPing = t.layer.pingTarget()
 		s.proof.begin(cmp.Or(connack.ServerKeepAlive, t.connect.KeepAlive))
+		if marker := s.marker; marker != 0 && !s.denies {
+			s.marker = 0
+			s.proof.continueEcho(marker)
+		}
 		for id := range s.releases {
 			s.link.send(mqtt.AppendAck(nil, mqtt.PUBREL, id))
 		}
@@ -151,6 +159,12 @@ func (s *source) awaitsVerdict() bool {
 
 // isUnheard reports whether the broker was asked for the session, and has not answered.
 func (s *source) isUnheard() bool { return !s.accepted && !s.absent }
+
+// withholdsSession reports whether the broker has refused the login, or has not answered a stranger.
+func (s *source) withholdsSession() bool {
+	isSilent := s.outcome == 0 || s.outcome == fsm.CarryUnreachable
+	return s.outcome == fsm.CarryRefused || s.t.stranger && s.isUnheard() && isSilent
+}
 
 // hasExpired reports whether the broker has said that it has no session, and can be believed.
 func (s *source) hasExpired() bool { return s.denies && s.absent && s.question.speaksV5 }
@@ -187,9 +201,10 @@ func (s *source) advance() {
 		t.layer.abandonIDs(&s.feed)
 	}
 	s.feed.blocking = !t.unordered && s.isWorthWaitingFor()
-	if s.outcome != s.reported && !t.announced.IsZero() {
+	marker := s.proof.echo.passedOn
+	if s.outcome != s.reported && !t.announced.IsZero() && (marker == 0 || s.state == closed) {
 		s.reported = s.outcome
-		t.notes.record(fsm.SessionChange{Left: s.place, Outcome: s.outcome})
+		t.notes.record(fsm.SessionChange{Left: s.place, Outcome: s.outcome, Marker: marker})
 	}
 }
 
@@ -230,6 +245,9 @@ func (s *source) leave(outcome fsm.CarryOutcome) {
 	t := s.t
 	if s.outcome = outcome; t.connect.CleanStart && s.eraser != nil && outcome != fsm.CarryRefused {
 		s.outcome = fsm.CarryCleanStart // even if the deletion fails: the device must never get that queue
+		if !s.erased && (t.stranger || s.refusedBefore) {
+			s.outcome = fsm.CarryRefused // this login has yet to show that it may discard the queue
+		}
 	}
 	if s.state == resuming || s.state == draining && (!s.proof.drained || !s.feed.isIdle()) {
 		t.restore.doubted = true

@@ -1,6 +1,7 @@
 package carry
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -56,7 +57,14 @@ func (t *transfer) isSwitchDue() bool {
 	if t.announced.IsZero() || t.isSwitched() || t.switching {
 		return false
 	}
-	return t.retryAt.IsZero() || t.hasPassed(0, t.retryAt) && !t.layer.isGone() && t.isSessionAt(t.arrival.At)
+	isBack := func(s *source) bool { return s.awaitsKept() && t.hasPassed(t.carrier.timing.pause, t.switchFailed) }
+	isDue := t.hasPassed(0, t.retryAt) || slices.ContainsFunc(t.sources, isBack)
+	return t.retryAt.IsZero() || isDue && !t.layer.isGone() && t.isSessionAt(t.arrival.At)
+}
+
+// awaitsKept reports whether the broker is back from an outage, and a gateway is about to give it older messages.
+func (s *source) awaitsKept() bool {
+	return s.t.kept && s.state == draining && !s.t.hasPassed(s.t.carrier.timing.outage, s.since)
 }
 
 func (t *transfer) isSwitched() bool { return !t.switched.IsZero() }
@@ -68,10 +76,11 @@ func (t *transfer) switchPublishes() {
 	c.calls.Go(func() {
 		err := c.ledger.Switch(t.ctx, change)
 		t.loop.Post(func() {
-			if t.switching = false; err == nil {
+			if t.switching, t.kept = false, errors.Is(err, fsm.ErrMessagesKept); err == nil {
 				t.switched = t.loop.Now()
 			} else {
-				t.retryAt = t.loop.Now().Add(t.backOff(c.timing.slow, maxRetryPause, 8))
+				t.switchFailed = t.loop.Now()
+				t.retryAt = t.switchFailed.Add(t.backOff(c.timing.slow, maxRetryPause, 8))
 			}
 			t.advance()
 		})

@@ -16,7 +16,6 @@ type timing struct {
 	slow     time.Duration // the device waits for a silent broker or for the switch
 	outage   time.Duration // newer messages wait for a source that is down or silent, from the first failure on
 	retry    time.Duration // between two attempts at a source, at least
-	recovery time.Duration // applications take to publish what they have kept for a source that was down
 	giveUp   time.Duration // a source may be silent; TCP needs that long to get through a full accept queue
 	ack      time.Duration // the device may be silent, or leave all messages of a source unacknowledged
 	hold     time.Duration // newer messages wait for the queue, in total
@@ -30,7 +29,6 @@ func defaultTiming() timing {
 		tick: 50 * time.Millisecond, login: time.Second, greeting: 250 * time.Millisecond, slow: 3 * time.Second,
 		outage: 10 * time.Second, retry: 500 * time.Millisecond, giveUp: 45 * time.Second, ack: 30 * time.Second,
 		hold: 5 * time.Minute, pause: 100 * time.Millisecond, settle: time.Second, lifetime: 15 * time.Minute,
-		recovery: 3 * time.Second,
 	}
 }
 

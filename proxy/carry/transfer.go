@@ -36,11 +36,13 @@ type transfer struct {
 	backlog backlog
 
 	// When each step was taken; zero until then.
-	started, admitted, prepared, subscribed, greeted, announced, switched time.Time
+	started, admitted, prepared, subscribed, greeted, announced, switchFailed, switched time.Time
 
+	stranger   bool      // the session belongs to another user name, so only its broker can admit this login
 	refused    bool      // the holder has refused the login, so the session stays there
 	switching  bool      // Ledger.Switch is running
 	retryAt    time.Time // after it has failed
+	kept       bool      // because a gateway still keeps a message for a source
 	fullSince  time.Time // the target is not read, because its messages wait
 	targetLate time.Time // its SUBACKs are overdue
 	unordered  bool      // they wait no longer
@@ -61,7 +63,7 @@ func (t *transfer) start(target *event.Conn, connack, rest []byte, from []fsm.Pl
 		}
 	}
 	t.restore.inPlace = t.resumed && c.tables.Topology().SharesSessions(stored.At, t.arrival.At)
-	t.guessed = !stored.Complete
+	t.guessed, t.stranger = !stored.Complete, stored.IsOtherLogin(t.arrived.Login)
 	t.layer = newLayer(t, target, bytes.Clone(connack))
 	t.findBacklog(stored.Left)
 	t.layer.takeFromTarget(rest)
@@ -127,8 +129,9 @@ func (t *transfer) isLoginJudged() bool {
 }
 
 // admit asks the ledger for the subscriptions and retained messages, unless the holder has refused the login.
+// Its silence does not admit a stranger.
 func (t *transfer) admit() {
-	if t.admitted = t.loop.Now(); t.holder != nil && t.holder.outcome == fsm.CarryRefused {
+	if t.admitted = t.loop.Now(); t.holder != nil && t.holder.withholdsSession() {
 		t.withholdSession()
 		return
 	}

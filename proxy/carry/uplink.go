@@ -92,6 +92,9 @@ func (l *layer) inject(packet []byte) {
 }
 
 func (l *layer) flushUplink() {
+	if l.awaitsCopy() {
+		return
+	}
 	if len(l.toTarget) > 0 {
 		_ = l.lower.Write(l.toTarget) // Read returns the error again
 		l.toTarget = nil

@@ -47,6 +47,7 @@ type world struct {
 	ports       map[fsm.ClusterName]*net.TCPListener
 	connect     mqtt.Connect
 	unconfirmed atomic.Bool // Switch fails
+	kept        atomic.Bool // it does because a gateway keeps a message
 	prepared    atomic.Bool // Prepare, which copies retained messages, was called
 	upstream    *event.Conn // of the last session
 }
@@ -107,6 +108,9 @@ func (w *world) Prepare(_ context.Context, o fsm.SessionOwner, _ fsm.Place) ([]f
 }
 
 func (w *world) Switch(context.Context, fsm.SessionChange) error {
+	if w.kept.Load() {
+		return fsm.ErrMessagesKept
+	}
 	if w.unconfirmed.Load() {
 		return errors.New("a gateway is silent")
 	}
@@ -151,7 +155,8 @@ func (w *world) resume(at fsm.ClusterName) *peer {
 	c, err := mqtt.ParseConnect(p.next(), true)
 	w.check(err)
 	if c.CleanStart || c.HasWill || string(c.Password) != "secret" || string(c.ClientID) != "pump" ||
-		c.TopicAliasMaximum != 0 || c.ReceiveMaximum < mosquittoWindow || c.Version == mqtt.V5 && c.SessionExpiry == 0 {
+		c.TopicAliasMaximum != 0 ||
+		c.Version == mqtt.V5 && (c.SessionExpiry == 0 || !bytes.Contains(c.Properties, largestWindow)) {
 		w.Fatalf("the session is resumed with %x", mqtt.AppendConnect(nil, c))
 	}
 	return p
@@ -188,7 +193,7 @@ func (w *world) answerDialect(at fsm.ClusterName, speaksV5 bool) {
 func (w *world) expectDeletion(old *peer) {
 	w.Helper()
 	if w.connect.Version == mqtt.V5 {
-		old.expect([]byte{0xE0, 7, 0, 5, 0x11, 0, 0, 0, 0})
+		old.expect(sessionEnd)
 	} else {
 		w.expectCleanStart(old.name)
 	}
@@ -229,9 +234,11 @@ func (w *world) awaitPlainRelay() {
 }
 
 var (
-	disconnect  = []byte{0xE0, 0}
-	proxyHeader = []byte("\x0d\x05PROXY") // shaped like a packet, so that a peer can read it
-	pingresp    = []byte{0xD0, 0}
+	disconnect    = []byte{0xE0, 0}
+	proxyHeader   = []byte("\x0d\x05PROXY") // shaped like a packet, so that a peer can read it
+	largestWindow = []byte{0x21, 0xFF, 0xFF}
+	sessionEnd    = []byte{0xE0, 7, 0, 5, 0x11, 0, 0, 0, 0}
+	pingresp      = []byte{0xD0, 0}
 )
 
 // packet makes a short packet with empty properties between head and tail.

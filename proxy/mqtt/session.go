@@ -92,9 +92,9 @@ func AppendReplay(dst []byte, c Connect, expiry uint32) []byte {
 	return AppendConnect(dst, c)
 }
 
-// WithoutReceiveMaximum returns a CONNECT that leaves the number of unacknowledged messages to the broker.
-func WithoutReceiveMaximum(c Connect) Connect {
-	c.Properties = appendOtherProperties(nil, c.Properties, propReceiveMaximum)
+// WithLargestWindow returns a CONNECT that, in 5.0, asks for as many unacknowledged messages as MQTT allows.
+func WithLargestWindow(c Connect) Connect {
+	c.Properties = appendOtherProperties([]byte{propReceiveMaximum, 0xFF, 0xFF}, c.Properties, propReceiveMaximum)
 	return c
 }
 

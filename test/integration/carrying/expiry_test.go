@@ -11,21 +11,26 @@ import (
 	"github.com/turnout-mqtt/turnout/test/harness/await"
 )
 
-// Mosquitto 2.0.11 stops sending a queue after a window of expired messages, with and without the marker.
+// Mosquitto 2.0.11 stops sending a queue after a window of expired messages, with and without the marker. The
+// last run is longer than the nudges reach.
 func TestCommandsBehindExpiredOnes(t *testing.T) {
 	t.Parallel()
-	for _, guarded := range []bool{false, true} {
-		t.Run(fmt.Sprint("guarded=", guarded), func(t *testing.T) {
+	for _, tc := range []struct {
+		guarded bool
+		version byte
+		runs    []int // of expired messages
+	}{{false, 4, []int{70, 70, 2100}}, {true, 4, []int{70, 70, 2100}}, {true, 5, []int{2100}}} {
+		t.Run(fmt.Sprintf("%+v", tc), func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t, 1)
-			w.addMosquitto("west", guarded)
+			w.addMosquitto("west", tc.guarded)
 			w.addMosquitto("east", false)
 			w.assignToWest(1)
-			d := &device{key: "d-0", version: 4, sleeps: true}
+			d := &device{key: "d-0", version: tc.version, sleeps: true}
 			w.connect(d)
 			d.Disconnect()
-			for range 2 {
-				for range 70 {
+			for _, run := range tc.runs {
+				for range run {
 					brief := client.Command{Payload: new("brief"), QoS: new(uint8(1)), ExpirySeconds: new(uint32(1))}
 					_, err := w.api.SendCommand(w.ctx, d.key, brief)
 					w.check(err)

@@ -87,7 +87,7 @@ func (w *world) writeFile(text string) string {
 func (w *world) addMosquitto(name string, guarded bool) {
 	ports, err := harness.FreePorts(2)
 	w.check(err)
-	o := harness.MosquittoWithOptions{Dir: w.TempDir(), Settings: []string{"log_type none"}}
+	o := harness.MosquittoWithOptions{Dir: w.TempDir(), Settings: []string{"log_type none", "max_queued_messages 5000"}}
 	o.Listeners = []harness.MosquittoListener{{Port: ports[0]}, {Port: ports[1], Certificate: &w.cert}}
 	var spec client.ClusterSpec
 	if guarded {
