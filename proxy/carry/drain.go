@@ -49,8 +49,8 @@ func (s *source) isWorthWaitingFor() bool {
 		return !t.hasPassed(waits.outage, s.outage)
 	case s.state != draining:
 		return false
-	case s.awaitsKept():
-		return true
+	case s.awaitsKept(), s.retried && !t.isSwitched() && !t.hasPassed(waits.slow, s.since):
+		return true // the gateways get their time to confirm anew, because they may have kept messages for it
 	case s.proof.drained && !s.proof.lagsBehind():
 		return false
 	case !t.isSwitched() && s.proof.caughtUp && (s != t.holder || t.hasPassed(waits.slow, t.announced)):

@@ -286,3 +286,18 @@ func TestKeptGroupMessageComesBeforeNewerOnes(t *testing.T) {
 	w.finishDrain(west)
 	device.expect(w.message(0, 0, "first"), w.message(0, 0, "second"))
 }
+
+func TestBrokerThatReturnsGetsTimeForTheSwitch(t *testing.T) {
+	w := newWorld(t, mqtt.V5, 1)
+	w.unconfirmed.Store(true)
+	w.shorten(&w.carrier.timing.retry)
+	device, east := w.arrive("east", false)
+	w.resume("west").close()
+	east.grant(1)
+	device.expect(w.connack(true, 0))
+	w.inspect(func(t *transfer) bool { t.announced = t.announced.Add(-never); return true })
+	w.resume("west").send(w.connack(true, 0))
+	w.awaitProof("an empty queue", func(p *proof) bool { return p.caughtUp })
+	east.send(w.message(0, 0, "new"))
+	device.expectNothing()
+}
