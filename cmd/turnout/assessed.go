@@ -80,7 +80,6 @@ func runChange[R any](ctx context.Context, a *app, k *changeFlags, c assessedCha
 	res, err := sendChange(k, c, false)
 	if p, ok := errors.AsType[*client.Problem](err); ok && p.Assessment.Blocks() {
 		a.printFindings(k, p.Assessment)
-		p.Detail, p.Errors = errBlocked.Error(), nil // the errors repeat the findings
 	}
 	if err != nil {
 		return err
@@ -158,9 +157,12 @@ func confirmChange[R any](ctx context.Context, a *app, k *changeFlags, c assesse
 	slow := time.AfterFunc(slowDryRun, func() { fmt.Fprintln(a.stderr, "checking what the change would lose ...") })
 	res, err := sendChange(k, c, true)
 	slow.Stop()
-	if errors.Is(err, errNoDryRun) {
+	switch p, refused := errors.AsType[*client.Problem](err); {
+	case errors.Is(err, errNoDryRun):
 		return nil
-	} else if err != nil {
+	case refused && passing(p):
+		return fmt.Errorf("the dry run before the change failed, and --yes skips it: %w", err)
+	case err != nil:
 		return err
 	}
 	found := c.assessment(res)

@@ -191,6 +191,7 @@ func TestCompletion(t *testing.T) {
 		{"cluster show west ", ":4"},
 		{"cluster node drain ", "lab west :4"},
 		{"cluster node drain west ", "emqx@10.20.0.1 :4"}, // the name with an escape sequence is not offered
+		{"cluster node show west ", "emqx@10.20.0.1 :4"},
 		{"device assign d ", "lab west :4"},
 		{"device list --cluster ", "lab west :4"},
 		{"policy set ", "refuse cluster weighted least_loaded ask :4"},

@@ -2,6 +2,10 @@ package main
 
 import (
 	"bytes"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 
@@ -47,6 +51,64 @@ func TestDrain(t *testing.T) {
 			args := append(strings.Fields("cluster node drain west w2"), strings.Fields(tc.args)...)
 			golden(t, tc.name, transcript(g, args, run(t, []string{"TURNOUT_URL=" + g.URL}, "", args...)))
 		})
+	}
+}
+
+var sessionsWait = client.StopCheck{Findings: []client.Finding{{
+	Kind: "sessions_waiting", Severity: client.SeverityLoss, Count: 7, Examples: []string{"meter-1", "pump\x1b7"},
+	Message: "the sessions of 7 devices wait there", Remedy: "wait for them",
+}}}
+
+// TestSafeToStop shows the answer in each verb that gives it. Only the gateway's yes is a yes.
+func TestSafeToStop(t *testing.T) {
+	safe := ok(client.StopCheck{Safe: true, Findings: []client.Finding{}})
+	pinned := client.StopCheck{Findings: []client.Finding{{Severity: client.SeverityWarning, Message: "1 device is pinned"}}}
+	noLeader := refused(503, client.Problem{Code: "no_leader", Detail: "no leader"})
+	var all strings.Builder
+	for _, state := range []struct {
+		name    string
+		answers []answer
+	}{
+		{"safe", safe},
+		{"sessions wait", ok(sessionsWait)},
+		{"safe a moment later", slices.Concat(ok(sessionsWait), noLeader, safe)},
+		{"only a pin holds", append(ok(pinned), safe...)},
+		{"no leader", noLeader},
+		{"older gateway", refused(404, client.Problem{Code: "not_found", Detail: "there is no such path"})},
+	} {
+		fmt.Fprintf(&all, "# %s\n", state.name)
+		for _, line := range []string{
+			"node drain west w2 --follow", "node show west w2", "node show west w2 --check -o json", "show west --check",
+		} {
+			node := client.Node{Name: "w2", ID: 2, State: "up", Draining: true}
+			g := newGateway(t, map[string][]answer{
+				"PATCH /v1/clusters/west/nodes/w2": ok(written), "GET /v1/clusters/west/nodes/w2": ok(node),
+				"GET /v1/clusters/west": ok(client.Cluster{Name: "west"}), "GET /v1/clusters/west/nodes": ok(client.NodeList{}),
+				"GET /v1/clusters/west/stop-check": state.answers, "GET /v1/clusters/west/nodes/w2/stop-check": state.answers,
+			})
+			args := strings.Fields("cluster " + line)
+			r := run(t, []string{"TURNOUT_URL=" + g.URL}, "", args...)
+			g.asked = nil
+			all.WriteString(transcript(g, args, r))
+		}
+	}
+	golden(t, "safe_to_stop", all.String())
+}
+
+func TestClusterShowSurvivesSilentStopCheck(t *testing.T) {
+	g := newGateway(t, map[string][]answer{"GET /v1/clusters/west": ok(west), "GET /v1/clusters/west/nodes": ok(nodes)})
+	silent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/stop-check") {
+			<-r.Context().Done()
+			return
+		}
+		g.ServeHTTP(w, r)
+	}))
+	defer silent.Close()
+	r := run(t, nil, "", "cluster", "show", "west", "--url", silent.URL, "--timeout", "1s")
+	if r.code != exitOK || !strings.Contains(r.stdout, "safe to stop: unknown; the gateway did not answer in time; --check") ||
+		!strings.Contains(r.stdout, "emqx@10.20.0.1") {
+		t.Errorf("%+v", r)
 	}
 }
 

@@ -64,3 +64,61 @@ func TestDryRunHasVerdictOfRealRun(t *testing.T) {
 		}
 	}
 }
+
+// Against a real gateway, the dry run of each single write changes nothing, and ends as its real run does.
+func TestDryRunOfSingleWrites(t *testing.T) {
+	s := startServe(t, "--config", writeFile(t, "turnout.yaml", keepOpen), "--name", "gw", "--data-dir", t.TempDir())
+	defer func() {
+		s.signals <- syscall.SIGTERM
+		s.wait(t)
+	}()
+	environ := []string{"TURNOUT_URL=http://" + s.next(t, s.stdout, `api=(\S+)`)[1]}
+	eventually(t, environ, "ready", "health", "--ready")
+	eventually(t, environ, "added", "cluster", "add", "west", "--node", "w1=127.0.0.1:1", "--node", "w2=127.0.0.1:2")
+	eventually(t, environ, "w2", "cluster", "node", "list", "west")
+	tables := func() string {
+		return run(t, environ, "", "export").stdout + run(t, environ, "", "device", "export").stdout +
+			run(t, environ, "", "change", "list").stdout
+	}
+	for _, tc := range []struct {
+		command string
+		code    int
+		says    string
+	}{
+		{"cluster add east --node e1=127.0.0.1:3", exitOK, ""},
+		{"cluster add east --node e1=127.0.0.1:3", exitError, "exists already"},
+		{"policy set cluster east", exitOK, ""},
+		{"policy set cluster north", exitError, "no such cluster"},
+		{"cluster remove east", exitError, "in_use"},
+		{"rule add pumps --key pump-* --cluster east", exitOK, ""},
+		{"rule add pumps --key meter-* --cluster east", exitError, "exists already"},
+		{"rule set pumps --cluster west", exitOK, ""},
+		{"rule remove pumps", exitOK, ""},
+		{"rule remove pumps", exitError, "no such rule"},
+		{"device assign pump-1 west --pin w1 --strict", exitOK, ""},
+		{"device assign pump-2 west --pin w9", exitError, "no such node"},
+		{"device block pump-1", exitOK, ""},
+		{"device unblock pump-1", exitOK, ""},
+		{"device remove pump-9 pump-1", exitError, "no such device"},
+		{"settings set --close-rate 5", exitOK, ""},
+		{"settings set-identity {username}", exitError, "in_use"},
+		{"cluster node drain west w1", exitOK, "because of a pin (pump-1)"},
+		{"cluster node undrain west w1", exitOK, ""},
+		{"cluster set west --remove-node w1", exitError, "needs --force: 1 device will be locked out"},
+		{"cluster set west --remove-node w1 --force", exitOK, "loss: 1 device will be locked out"},
+		{"device remove pump-1", exitOK, ""},
+		{"settings set-identity {username}", exitOK, ""},
+		{"cluster remove west", exitOK, ""},
+	} {
+		before := tables()
+		for _, flag := range []string{" --dry-run", ""} {
+			r := run(t, environ, "", strings.Fields(tc.command+flag)...)
+			if r.code != tc.code || !strings.Contains(r.stderr, tc.says) {
+				t.Errorf("%s%s: exit code %d, %s%s", tc.command, flag, r.code, r.stdout, r.stderr)
+			}
+			if changed := tables() != before; changed != (flag == "" && r.code == exitOK) {
+				t.Errorf("%s%s: changed=%t", tc.command, flag, changed)
+			}
+		}
+	}
+}

@@ -12,6 +12,9 @@ func problemText(p client.Problem) string {
 	if p.Code == "" { // not a Turnout answer
 		p.Code = p.Title
 	}
+	if p.Assessment.Blocks() { // runChange has printed the findings, which the errors repeat
+		p.Detail, p.Errors = errBlocked.Error(), nil
+	}
 	var parts []string
 	if len(p.Errors) == 0 || p.Errors[0].Location == "body" {
 		parts = append(parts, p.Detail) // otherwise it only says that something is wrong
