@@ -34,6 +34,7 @@ func TestBehindUntilTheQueueIsWorkedOff(t *testing.T) {
 		for n := 1; n <= 100; n++ { // each PUBACK releases a queued message
 			pass(33 * time.Millisecond)
 			takeNumbers(app, n, n)
+			link.expectAck(mqtt.PUBACK, uint16(n), 0)
 			sendNumbers(link, n+window, n+window)
 			wantEqual(t, "behind", w.findLeg("east").Behind, n > 30)
 		}
