@@ -32,7 +32,7 @@ func newMetrics(r prometheus.Registerer, tables *fsm.Tables) *metrics {
 }
 
 func (m *metrics) countOutcomes(c *fsm.SessionChange) {
-	if c.Outcome != 0 {
+	if c.Outcome != 0 && c.Outcome != fsm.CarryStarted {
 		m.carries.WithLabelValues(c.Outcome.String()).Inc()
 	}
 	if c.Retained != 0 {
