@@ -119,7 +119,8 @@ func sendChange[R any](k *changeFlags, c assessedChange[R], dry bool) (R, error)
 // lacksParameter reports whether a gateway refused a request because it does not know this query parameter.
 func lacksParameter(err error, name string) bool {
 	p, ok := errors.AsType[*client.Problem](err)
-	return ok && slices.Contains(p.Errors, client.FieldError{Location: "query." + name, Message: "unknown query parameter"})
+	unknown := client.FieldError{Location: "query." + name, Message: "unknown query parameter"}
+	return ok && slices.Contains(p.Errors, unknown)
 }
 
 // runDry prints a dry run. It fails if the change itself would.

@@ -105,7 +105,8 @@ func (g *assessingGateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	problem := client.Problem{Status: http.StatusUnprocessableEntity}
 	for _, name := range g.unknown {
 		if q.Has(name) {
-			problem.Errors = append(problem.Errors, client.FieldError{Location: "query." + name, Message: "unknown query parameter"})
+			e := client.FieldError{Location: "query." + name, Message: "unknown query parameter"}
+			problem.Errors = append(problem.Errors, e)
 		}
 	}
 	g.mu.Lock()
@@ -129,7 +130,8 @@ func (g *assessingGateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		problem = client.Problem{Status: http.StatusConflict, Code: client.CodeInUse, Assessment: g.found}
 		problem.Errors = []client.FieldError{{Location: "query.force", Message: g.found.Findings[0].Text()}}
 	default:
-		g.writes, out["move"] = append(g.writes, string(body)), client.Move{ID: 1, Progress: client.MoveProgress{Total: 1}}
+		g.writes = append(g.writes, string(body))
+		out["move"] = client.Move{ID: 1, Progress: client.MoveProgress{Total: 1}}
 	}
 	if path == "/v1/fleet:apply" {
 		out["changes"] = []client.FleetChange{{Kind: "policy", Action: client.FleetUpdate}}
@@ -160,8 +162,9 @@ func TestEveryWriteIsAssessed(t *testing.T) {
 	var visit func(*cobra.Command)
 	visit = func(c *cobra.Command) {
 		verb := strings.TrimPrefix(c.CommandPath(), "turnout ")
-		tested := slices.ContainsFunc(changeVerbs, func(v changeVerb) bool { return strings.HasPrefix(v.line, verb+" ") })
-		if wait := c.Flag("wait"); wait != nil && wait.Value.Type() == "all" && !tested && !slices.Contains(exempt, verb) {
+		runs := func(v changeVerb) bool { return strings.HasPrefix(v.line, verb+" ") }
+		writes := c.Flag("wait") != nil && c.Flag("wait").Value.Type() == "all"
+		if writes && !slices.ContainsFunc(changeVerbs, runs) && !slices.Contains(exempt, verb) {
 			t.Errorf("%s is not in changeVerbs", verb)
 		}
 		for _, sub := range c.Commands() {
@@ -187,7 +190,7 @@ func TestChangesInScripts(t *testing.T) {
 				{"", lossy, exitOK, true, 1, ""},
 				{"", blocking, exitError, false, 1, "409 in_use: " + errBlocked.Error()},
 				{"--force", blocking, exitOK, true, 1, ""},
-				{"--dry-run", harmless, exitOK, false, 0, "from west to east\nnothing would be lost"},
+				{"--dry-run", harmless, exitOK, false, 0, "from west to east\nno messages or sessions would be lost"},
 				{"--dry-run", lossy, exitOK, false, 1, `(meter-1, "pump\x1b7", ...); wait for them`},
 				{"--dry-run", blocking, exitError, false, 1, errWouldBlock.Error()},
 				{"--dry-run --force", blocking, exitOK, false, 1, ""},
@@ -198,7 +201,8 @@ func TestChangesInScripts(t *testing.T) {
 				}
 				g := newAssessingGateway(t, tc.found)
 				r := run(t, nil, "y\n", v.args(t, g, tc.flags)...)
-				if r.code != tc.code || g.hasWritten(t) != tc.writes || strings.Count(r.stderr, findingText) != tc.findings ||
+				if r.code != tc.code || g.hasWritten(t) != tc.writes ||
+					strings.Count(r.stderr, findingText) != tc.findings ||
 					!strings.Contains(r.stdout+r.stderr, tc.says) || tc.writes && r.stdout != plain.stdout {
 					t.Errorf("%q with %+v: written=%t, %+v", tc.flags, tc.found, g.hasWritten(t), r)
 				}
@@ -232,7 +236,8 @@ func TestChangesAtOlderGateway(t *testing.T) {
 		}
 	}
 	// A dry run without an assessment proves nothing.
-	r := run(t, nil, "", changeVerb{line: "move start --from west --to east"}.args(t, newAssessingGateway(t, nil), "--dry-run")...)
+	move := changeVerb{line: "move start --from west --to east"}
+	r := run(t, nil, "", move.args(t, newAssessingGateway(t, nil), "--dry-run")...)
 	if r.code != exitOK || strings.Contains(r.stdout+r.stderr, "lost") {
 		t.Errorf("%+v", r)
 	}

@@ -215,10 +215,11 @@ func (a *app) clusterList() *cobra.Command {
 func (a *app) clusterShow() *cobra.Command {
 	c := &cobra.Command{
 		Use: "show NAME", Short: "Show a broker cluster with its nodes", Args: cobra.ExactArgs(1),
-		Long: `Show a broker cluster with its nodes, and whether it is safe to stop all of its brokers. If the gateway cannot find
-out, the answer is "unknown".
+		Long: `Show a broker cluster with its nodes, and whether it is safe to stop all of its brokers. If the gateway
+cannot find out, the answer is "unknown".
 
-With --output json the nodes are missing; turnout cluster node list prints them. The answer is there only with --check.`,
+With --output json the nodes are missing; turnout cluster node list prints them. The answer is there only
+with --check.`,
 		Example: `  turnout cluster show west
   until turnout cluster show west --check; do sleep 10; done`,
 		ValidArgsFunction: a.completeCluster(0),
@@ -248,7 +249,8 @@ With --output json the nodes are missing; turnout cluster node list prints them.
 		}
 		fmt.Fprintln(a.stdout)
 		counted := countNodes(args[0], nodes, a.countSessions(ctx, cl, "cluster show"))
-		return cmp.Or(a.printNodes("cluster show", counted, a.nodeFailures(ctx, cl, args[0], nodes)), answer.verdict(*check))
+		err = a.printNodes("cluster show", counted, a.nodeFailures(ctx, cl, args[0], nodes))
+		return cmp.Or(err, answer.verdict(*check))
 	})
 }
 
@@ -292,9 +294,10 @@ func (a *app) clusterRemove() *cobra.Command {
 	w := addChangeFlags(c, "")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		done := fmt.Sprintf("cluster %s removed", cell(args[0]))
-		return withMove(ctx, cl, args[0], a.runWrite(ctx, w, done, func(o client.WriteOptions) (client.WriteResult, error) {
+		err := a.runWrite(ctx, w, done, func(o client.WriteOptions) (client.WriteResult, error) {
 			return cl.DeleteCluster(ctx, args[0], o)
-		}))
+		})
+		return withMove(ctx, cl, args[0], err)
 	})
 }
 

@@ -22,8 +22,8 @@ gateways also end the sessions on the node, so that the devices reconnect now. D
 
 Nothing is closed while no other node of the cluster is up, while EMQX itself evacuates the node, or while closing is stopped in the settings.
 
-A node without connected devices may still hold sessions of sleeping devices and queues of applications. So --follow ends
-with the answer to "is it safe to stop the node?", and exits with 0 either way. Scripts test the answer with
+A node without connected devices may still hold sessions of sleeping devices and queues of applications. So --follow
+ends by saying whether it is safe to stop the node, and exits with 0 either way. Scripts test the answer with
 turnout cluster node show --check.`,
 		Example: `  turnout cluster node drain west w2 --dry-run
   turnout cluster node drain west w2 --close disconnect --rate 50 --follow
@@ -33,7 +33,8 @@ turnout cluster node show --check.`,
 	choiceFlag(c, &order.Mode, "close", "", "what happens to the sessions on the node: next_connect leaves them until the device reconnects (default for a new drain), "+
 		"close ends them and the node publishes the will, disconnect ends them without the will", "next_connect", "close", "disconnect")
 	f.Uint32Var(&order.PerSecond, "rate", 0, "maximum `NUMBER` of sessions that all gateways together close per second; 0 means the rate of the settings, which is never exceeded")
-	f.BoolVar(&follow, "follow", false, "show how many sessions remain, until there are none; then say whether it is safe to stop the node")
+	f.BoolVar(&follow, "follow", false,
+		"show how many sessions remain, until there are none; then say whether it is safe to stop the node")
 	w := addChangeFlags(c, "")
 	c.MarkFlagsMutuallyExclusive("dry-run", "follow")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {

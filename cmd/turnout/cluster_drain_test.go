@@ -62,7 +62,9 @@ var sessionsWait = client.StopCheck{Findings: []client.Finding{{
 // TestSafeToStop shows the answer in each verb that gives it. Only the gateway's yes is a yes.
 func TestSafeToStop(t *testing.T) {
 	safe := ok(client.StopCheck{Safe: true, Findings: []client.Finding{}})
-	pinned := client.StopCheck{Findings: []client.Finding{{Severity: client.SeverityWarning, Message: "1 device is pinned"}}}
+	pinned := client.StopCheck{Findings: []client.Finding{
+		{Severity: client.SeverityWarning, Message: "1 device is pinned"},
+	}}
 	noLeader := refused(503, client.Problem{Code: "no_leader", Detail: "no leader"})
 	var all strings.Builder
 	for _, state := range []struct {
@@ -83,8 +85,10 @@ func TestSafeToStop(t *testing.T) {
 			node := client.Node{Name: "w2", ID: 2, State: "up", Draining: true}
 			g := newGateway(t, map[string][]answer{
 				"PATCH /v1/clusters/west/nodes/w2": ok(written), "GET /v1/clusters/west/nodes/w2": ok(node),
-				"GET /v1/clusters/west": ok(client.Cluster{Name: "west"}), "GET /v1/clusters/west/nodes": ok(client.NodeList{}),
-				"GET /v1/clusters/west/stop-check": state.answers, "GET /v1/clusters/west/nodes/w2/stop-check": state.answers,
+				"GET /v1/clusters/west":                     ok(client.Cluster{Name: "west"}),
+				"GET /v1/clusters/west/nodes":               ok(client.NodeList{}),
+				"GET /v1/clusters/west/stop-check":          state.answers,
+				"GET /v1/clusters/west/nodes/w2/stop-check": state.answers,
 			})
 			args := strings.Fields("cluster " + line)
 			r := run(t, []string{"TURNOUT_URL=" + g.URL}, "", args...)
@@ -106,8 +110,8 @@ func TestClusterShowSurvivesSilentStopCheck(t *testing.T) {
 	}))
 	defer silent.Close()
 	r := run(t, nil, "", "cluster", "show", "west", "--url", silent.URL, "--timeout", "1s")
-	if r.code != exitOK || !strings.Contains(r.stdout, "safe to stop: unknown; the gateway did not answer in time; --check") ||
-		!strings.Contains(r.stdout, "emqx@10.20.0.1") {
+	const want = "safe to stop: unknown; the gateway did not answer in time; --check"
+	if r.code != exitOK || !strings.Contains(r.stdout, want) || !strings.Contains(r.stdout, "emqx@10.20.0.1") {
 		t.Errorf("%+v", r)
 	}
 }

@@ -50,8 +50,9 @@ func (a *app) nodeShow() *cobra.Command {
 	c := &cobra.Command{
 		Use: "show CLUSTER NODE", Short: "Show a node, and whether it is safe to stop its broker",
 		Args: cobra.ExactArgs(2), ValidArgsFunction: a.completeNode,
-		Long: `Show a node, and whether it is safe to stop its broker. It is safe if no device is connected there, and no session,
-retained message or queue of an application waits there. If the gateway cannot find out, the answer is "unknown".`,
+		Long: `Show a node, and whether it is safe to stop its broker. It is safe if no device is connected there or will
+connect again, and no session, retained message or queue of an application waits there. If the gateway cannot find out,
+the answer is "unknown".`,
 		Example: `  turnout cluster node show west w2
   until turnout cluster node show west w2 --check; do sleep 10; done`,
 	}

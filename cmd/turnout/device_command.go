@@ -31,7 +31,8 @@ With --prefix, --cluster or --file, print one line for each device. The exit cod
   turnout device command --prefix meter- --payload reboot --id reboot-7 --rate 500 --yes`,
 	}
 	k, s, f := addCommandFlags(c), a.addSelection(c, cobra.NoArgs), c.Flags()
-	dry := f.Bool("dry-run", false, "with --file, --prefix or --cluster: send nothing, and show where each command would go")
+	dry := f.Bool("dry-run", false,
+		"with --file, --prefix or --cluster: send nothing, and show where each command would go")
 	rate := f.Uint32("rate", 0, "at most this many `COMMANDS` per second (default: as fast as the brokers take them)")
 	sure := f.Bool("yes", false, "send to all devices that --prefix or --cluster selects")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {

@@ -16,7 +16,9 @@ import (
 )
 
 // commandMany sends a batch to a selection, and prints a line for each device.
-func (a *app) commandMany(ctx context.Context, cl *client.Client, s *selection, batch client.CommandBatch, dry bool) error {
+func (a *app) commandMany(
+	ctx context.Context, cl *client.Client, s *selection, batch client.CommandBatch, dry bool,
+) error {
 	var devices iter.Seq2[client.BatchDevice, error]
 	if s.file != "" {
 		keys, err := a.openKeys(ctx, cl, s.file, &s.form)

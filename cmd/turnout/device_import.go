@@ -120,7 +120,8 @@ func (a *app) importList(
 			res, err = cl.PreviewImport(ctx, lines)
 		} else {
 			note := func(n int) { fmt.Fprintf(a.stderr, "turnout: device import: %d lines sent\n", n) }
-			res, err = cl.ImportDevicesWith(ctx, &progressReader{from: lines, report: note}, client.ImportOptions{SkipRejected: skip}, o)
+			progress := &progressReader{from: lines, report: note}
+			res, err = cl.ImportDevicesWith(ctx, progress, client.ImportOptions{SkipRejected: skip}, o)
 		}
 		if !warned && !lacksParameter(err, "dry_run") { // a dry run and the real one have the same warnings
 			a.printListWarnings(res.Warnings)

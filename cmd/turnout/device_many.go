@@ -52,7 +52,8 @@ type listRequest func(context.Context, io.Reader, client.WriteOptions) (client.I
 
 // run sends a line with the change for each selected device. done is the verb in the past tense.
 func (s *selection) run(
-	ctx context.Context, a *app, cl *client.Client, w *changeFlags, change client.DeviceLine, request listRequest, done string,
+	ctx context.Context, a *app, cl *client.Client, w *changeFlags,
+	change client.DeviceLine, request listRequest, done string,
 ) error {
 	devices := cl.ExportDevices(ctx, s.match)
 	var keys *keyFile
@@ -279,7 +280,9 @@ func (s *selection) write(
 }
 
 // blockMany blocks or unblocks a selection. It closes no session: a blocked device is refused when it connects again.
-func (a *app) blockMany(ctx context.Context, cl *client.Client, s *selection, blocked bool, order *client.CloseOrder, w *changeFlags) error {
+func (a *app) blockMany(
+	ctx context.Context, cl *client.Client, s *selection, blocked bool, order *client.CloseOrder, w *changeFlags,
+) error {
 	if order != nil {
 		return usageError("--close is for one device; end the sessions of many with session close")
 	}

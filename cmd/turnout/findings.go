@@ -23,8 +23,8 @@ func (a *app) printAssessment(w io.Writer, k *changeFlags, found *client.Assessm
 	}
 	a.printFindings(k, found)
 	if n := len(found.Findings); n == 0 {
-		fmt.Fprintln(w, "nothing would be lost")
-	} else if w != a.stderr {
+		fmt.Fprintln(w, "no messages or sessions would be lost")
+	} else if w != a.stderr && !isTerminal(unguarded(w)) { // a reader of this output alone must not miss them
 		fmt.Fprintln(w, counted(n, "finding"), "on standard error")
 	}
 }

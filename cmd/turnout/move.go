@@ -55,7 +55,9 @@ func (a *app) moveAction(action, short, done string, goesOn bool) *cobra.Command
 			return err
 		}
 		err = runChange(ctx, a, w, assessedChange[client.WriteResult]{
-			send:       func(o client.WriteOptions) (client.WriteResult, error) { return cl.ChangeMove(ctx, id, action, o) },
+			send: func(o client.WriteOptions) (client.WriteResult, error) {
+				return cl.ChangeMove(ctx, id, action, o)
+			},
 			assessment: assessmentOfWrite,
 			printResult: func(res client.WriteResult) error {
 				if follow && a.output == outputJSON { // only the end is printed

@@ -149,7 +149,9 @@ The move stops itself if more than 5 % (and at least 20) of the connected device
 }
 
 // startMove starts a move or a rebalance, or shows its plan. keys has the devices of a list, nil without one.
-func (a *app) startMove(ctx context.Context, cl *client.Client, spec client.MoveSpec, keys *keyFile, pace *paceFlags) error {
+func (a *app) startMove(
+	ctx context.Context, cl *client.Client, spec client.MoveSpec, keys *keyFile, pace *paceFlags,
+) error {
 	rows := 0 // of the list
 	return runChange(ctx, a, pace.changeFlags, assessedChange[client.MoveResult]{
 		send: func(o client.WriteOptions) (res client.MoveResult, err error) {
@@ -187,7 +189,9 @@ func (a *app) startMove(ctx context.Context, cl *client.Client, spec client.Move
 }
 
 // reportStartedMove prints a new move, and follows it if asked to. rows is the length of its list, 0 without one.
-func (a *app) reportStartedMove(ctx context.Context, cl *client.Client, res client.MoveResult, rows int, pace *paceFlags) error {
+func (a *app) reportStartedMove(
+	ctx context.Context, cl *client.Client, res client.MoveResult, rows int, pace *paceFlags,
+) error {
 	if res.Move == nil {
 		return errors.New("the gateway did not say which move it started")
 	}

@@ -61,7 +61,8 @@ func TestChangesOnTerminal(t *testing.T) {
 					findings = 1
 				}
 				before, _, _ := strings.Cut(shown, "[y/N]")
-				if g.hasWritten(t) != tc.writes || (code == exitOK) != tc.writes || strings.Count(shown, "[y/N]") != tc.questions ||
+				if g.hasWritten(t) != tc.writes || (code == exitOK) != tc.writes ||
+					strings.Count(shown, "[y/N]") != tc.questions ||
 					strings.Count(shown, findingText) != findings || strings.Count(before, findingText) != findings {
 					t.Errorf("%+v: exit code %d, written=%t\n%s", tc, code, g.hasWritten(t), shown)
 				}
@@ -99,7 +100,8 @@ func TestNoQuestionIfTerminalHasTheData(t *testing.T) {
 		v.line = strings.Replace(v.line, "FILE", "-", 1)
 		g := newAssessingGateway(t, lossy)
 		code, shown := runOnTerminal(t, v.data+endOfInput+"n\n", v.args(t, g, ""))
-		if code != exitOK || !g.hasWritten(t) || strings.Contains(shown, "[y/N]") || !strings.Contains(shown, findingText) {
+		if code != exitOK || !g.hasWritten(t) || strings.Contains(shown, "[y/N]") ||
+			!strings.Contains(shown, findingText) {
 			t.Errorf("%s: exit code %d\n%s", v.line, code, shown)
 		}
 	}

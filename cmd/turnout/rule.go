@@ -107,7 +107,8 @@ func (a *app) putRule(
 	return runChange(ctx, a, w, assessedChange[client.WriteResult]{
 		send: func(o client.WriteOptions) (client.WriteResult, error) {
 			o.IfMatch, o.IfNoneMatch = r.Version, r.Version == 0
-			return cl.PutRule(ctx, name, r, client.RuleWrite{WriteOptions: o, Before: p.before, After: p.after, Position: p.position})
+			write := client.RuleWrite{WriteOptions: o, Before: p.before, After: p.after, Position: p.position}
+			return cl.PutRule(ctx, name, r, write)
 		},
 		assessment:  assessmentOfWrite,
 		printResult: func(res client.WriteResult) error { return a.printRuleWrite(ctx, cl, res, name, done) },
@@ -182,7 +183,8 @@ func (a *app) ruleMove() *cobra.Command {
 
 // changeRule writes a rule back if nobody changed it meanwhile. change returns what was done.
 func (a *app) changeRule(
-	ctx context.Context, cl *client.Client, w *changeFlags, place placeFlags, name string, change func(*client.Rule) string,
+	ctx context.Context, cl *client.Client, w *changeFlags, place placeFlags,
+	name string, change func(*client.Rule) string,
 ) error {
 	r, err := cl.Rule(ctx, name)
 	if err != nil {

@@ -162,7 +162,8 @@ session is closed.`,
 	f := c.Flags()
 	w := &changeFlags{writeFlags: &writeFlags{}, command: c}
 	f.BoolVarP(&w.yes, "yes", "y", false, "restore, instead of only verifying")
-	f.BoolVar(&w.dry, "dry-run", false, "only verify, even with --yes; the exit code is 1 if the restore would be refused")
+	f.BoolVar(&w.dry, "dry-run", false,
+		"only verify, even with --yes; the exit code is 1 if the restore would be refused")
 	f.BoolVar(&w.force, "force", false, forceUsage)
 	f.BoolVar(&other, "force-other-cluster", false, "accept a backup of another cluster of gateways")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
@@ -178,18 +179,19 @@ session is closed.`,
 		w.dry = w.dry || verifies
 		sent := false
 		err = runChange(ctx, a, w, assessedChange[client.RestoreResult]{
-			send: func(o client.WriteOptions) (client.RestoreResult, error) {
+			send: func(o client.WriteOptions) (res client.RestoreResult, err error) {
 				var backup io.Reader = io.NewSectionReader(in, 0, math.MaxInt64)
-				if _, err := in.Seek(0, io.SeekCurrent); err != nil && sent {
-					return client.RestoreResult{}, errors.New("this gateway is too old for --force, and does not need it")
-				} else if err != nil { // a pipe
+				if _, err := in.Seek(0, io.SeekCurrent); err != nil { // a pipe can be read only once
+					if sent {
+						return res, errors.New("this gateway is too old for --force, and does not need it")
+					}
 					backup, sent = in, true
 				}
-				res, err := cl.RestoreSnapshot(ctx, backup, client.RestoreOptions{DryRun: o.DryRun, OtherCluster: other, Force: o.Force})
-				if err != nil {
-					return res, restoreError(err, !o.DryRun)
+				options := client.RestoreOptions{DryRun: o.DryRun, OtherCluster: other, Force: o.Force}
+				if res, err = cl.RestoreSnapshot(ctx, backup, options); err != nil {
+					err = restoreError(err, !o.DryRun)
 				}
-				return res, nil
+				return res, err
 			},
 			assessment:  func(res client.RestoreResult) *client.Assessment { return res.Assessment },
 			printDryRun: a.printRestore, printResult: a.printRestore,
@@ -207,11 +209,13 @@ func (a *app) printRestore(res client.RestoreResult) (err error) {
 		return a.printJSON(res)
 	}
 	if err := a.printFields(append(backupFields(res.Backup),
-		field{"backup index", number(res.Backup.Index)}, field{"devices", number(res.Devices)}, field{"clusters", number(res.Clusters)})); err != nil {
+		field{"backup index", number(res.Backup.Index)}, field{"devices", number(res.Devices)},
+		field{"clusters", number(res.Clusters)})); err != nil {
 		return err
 	}
 	if res.DryRun {
-		_, err = fmt.Fprintln(a.stdout, "\nnothing was changed; to restore this backup, run the command with --yes on the leader")
+		_, err = fmt.Fprintln(a.stdout,
+			"\nnothing was changed; to restore this backup, run the command with --yes on the leader")
 		return err
 	}
 	_, err = fmt.Fprintf(a.stdout, "\nrestored: tables at index %d, checksum %s\n", res.Index, res.Checksum)
