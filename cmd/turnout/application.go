@@ -129,8 +129,9 @@ func (a *app) applicationRemove() *cobra.Command {
 		Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeApplication,
 		Long: `Disconnect an application and forget its subscriptions. Moves no longer wait for it.
 
-The gateway unsubscribes its filters at the brokers: through its connection, or else with the MQTT credential of each
-cluster's channel. The command names the brokers at which that fails. Its sessions there stay until they expire.
+The gateway unsubscribes its filters at the brokers: through its connection or, for an absent member of a $share group,
+with the MQTT credential of each cluster's channel. The command names the brokers that keep them. Its sessions there stay
+until they expire.
 
 The application may connect again, and then starts a new session. If it is to use a broker directly, remove it first.`,
 	}

@@ -28,6 +28,7 @@ var unsubscribedCall = rpc.Method[fsm.ApplicationID, []fsm.Leg]{
 
 var (
 	errNoChannel = errors.New("no MQTT channel leads there")
+	errNotShared = errors.New("only members of a $share group are unsubscribed in their absence")
 	errReturned  = errors.New("the application may be connected again")
 )
 
@@ -66,6 +67,12 @@ func hasChannel(c *fsm.Cluster) bool {
 	return c.Spec.Channel.URL == "" || len(c.Legs()) == 1
 }
 
+// isInGroup reports whether an application takes messages from others while it is away. Only that is worth taking over
+// its sessions: it may have gone to the brokers directly, with the same client identifier.
+func isInGroup(record *fsm.Application) bool {
+	return slices.ContainsFunc(record.Filters, func(f fsm.ApplicationFilter) bool { return isShared(f.Filter) })
+}
+
 // ListLegsWithoutChannel returns the legs at which the removal of an absent application cannot unsubscribe.
 func ListLegsWithoutChannel(topo *fsm.Topology, record *fsm.Application) []fsm.Leg {
 	return slices.DeleteFunc(listSubscribedLegs(topo, record), func(leg fsm.Leg) bool {
@@ -75,6 +82,9 @@ func ListLegsWithoutChannel(topo *fsm.Topology, record *fsm.Application) []fsm.L
 
 // PredictRemoval returns the finding that the removal of an absent application gets at least, or nil.
 func PredictRemoval(topo *fsm.Topology, record *fsm.Application) *client.Finding {
+	if !isInGroup(record) {
+		return describeStayingSessions(topo, record, listSubscribedLegs(topo, record), errNotShared)
+	}
 	return describeStayingSessions(topo, record, ListLegsWithoutChannel(topo, record), errNoChannel)
 }
 
@@ -88,7 +98,7 @@ func describeStayingSessions(topo *fsm.Topology, record *fsm.Application, legs [
 		Remedy: "connect once to the application listener with its client ID, its credentials and a clean session",
 	}
 	effect, brokers := "go on queueing its messages", "1 broker"
-	if slices.ContainsFunc(record.Filters, func(f fsm.ApplicationFilter) bool { return isShared(f.Filter) }) {
+	if isInGroup(record) {
 		f.Severity, effect = client.SeverityLoss, "go on taking messages from the other members of its $share group"
 	}
 	if len(legs) > 1 {
@@ -109,6 +119,9 @@ func (o *Overview) UnsubscribeRemoved(ctx context.Context, record *fsm.Applicati
 	legs := listSubscribedLegs(topo, record)
 	for _, answer := range unsubscribedCall.Broadcast(ctx, o.Peer, record.ID) {
 		legs = slices.DeleteFunc(legs, func(leg fsm.Leg) bool { return slices.Contains(answer.Reply, leg) })
+	}
+	if !isInGroup(record) {
+		return describeStayingSessions(topo, record, legs, errNotShared)
 	}
 	ctx, cancel := context.WithTimeout(ctx, unsubscribeWait)
 	defer cancel()

@@ -113,6 +113,7 @@ func TestRemovalUnsubscribesThroughTheChannel(t *testing.T) {
 		"connected to the broker": {func(r *rig, _ *scriptedBroker, _ *fsm.Application) {
 			r.overview.IsConnectedAt = func(_ context.Context, _ *fsm.Cluster, id string) bool { return id == "billing-1" }
 		}, "", "directly"},
+		"in no group": {func(_ *rig, _ *scriptedBroker, a *fsm.Application) { a.Filters[0].Filter = "up" }, "", "only members"},
 		"done by its connection": {func(r *rig, _ *scriptedBroker, a *fsm.Application) {
 			r.overview.TakeUnsubscribed = func(context.Context, fsm.ApplicationID) []fsm.Leg { return []fsm.Leg{a.Legs[0].Leg} }
 		}, "", ""},

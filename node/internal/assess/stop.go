@@ -176,8 +176,11 @@ func (s *stopCheck) reportApplications(list client.ApplicationList) {
 			s.report.add(ofApplications(applicationQueue, "messages for", "may wait there", connectOrRemove), a.asGroup())
 		}
 		if session {
-			s.report.add(ofApplications(applicationSession, "the session of", "is on this node",
-				"drain the node; a connected application then moves to another one"), a.asGroup())
+			remedy := "drain the node; a connected application then moves to another one"
+			if a.record == nil {
+				remedy = "drain the node, and reconnect the application; with a clean session, it misses the messages in between"
+			}
+			s.report.add(ofApplications(applicationSession, "the session of", "is on this node", remedy), a.asGroup())
 		}
 	}
 }
