@@ -18,7 +18,7 @@ func (a *API) registerChanges() {
 type listChangesInput struct {
 	Since   string `query:"since" doc:"Only changes in this time before now, for example 12h"`
 	By      string `query:"by" doc:"Name of the token"`
-	Device  string `query:"device" doc:"Device key; changes of many devices are listed too if their keys may include it"`
+	Device  string `query:"device" doc:"Device key. Also lists the moves that took the device, with its own places as values, restores, and changes of many devices whose keys may include it"`
 	Cluster string `query:"cluster" doc:"Name of a broker cluster, present or former"`
 	Limit   int    `query:"limit" minimum:"1" maximum:"1000" default:"100" doc:"Most items of one page"`
 	Cursor  string `query:"cursor" maxLength:"20" doc:"next_cursor of the page before"`
@@ -41,8 +41,13 @@ func (a *API) listChanges(_ context.Context, in *listChangesInput) (*answer[clie
 	}
 	index := a.tables.Index()
 	out := client.ChangePage{Items: []client.Change{}}
+	device := deviceChanges{key: fsm.DeviceKey(in.Device)}
+	if in.Device != "" {
+		device.history = a.tables.DeviceHistory(device.key)
+		out.Incomplete = device.explainGaps()
+	}
 	for c := range a.tables.ChangesBefore(before) {
-		if c.Author.Millis < since || in.By != "" && c.Author.Token != in.By || in.Device != "" && !ConcernsDevice(&c, fsm.DeviceKey(in.Device)) ||
+		if c.Author.Millis < since || in.By != "" && c.Author.Token != in.By || in.Device != "" && !device.narrowChange(&c) ||
 			in.Cluster != "" && !ConcernsCluster(&c, in.Cluster) {
 			continue
 		}

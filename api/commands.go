@@ -78,6 +78,12 @@ func (a *API) explainRoute(_ context.Context, in *explainInput) (*answer[client.
 		connect.Protocol = &in.Protocol
 	}
 	e := a.opts.Router.Explain(key, connect)
+	if e.DerivedKey != nil {
+		key = fsm.DeviceKey(*e.DerivedKey)
+	}
+	if key.Valid() {
+		e.Moves = a.describeMoves(key)
+	}
 	return list(e.Index, e), nil
 }
 

@@ -117,7 +117,9 @@ func (a *API) getDevice(_ context.Context, in *DevicePath) (*answer[client.Devic
 	if !ok {
 		return nil, refusal(fsm.NewError(fsm.CodeNotFound, "key", "no such device"), false)
 	}
-	return record(index, d.Version, deviceJSON(a.tables.Topology(), d)), nil
+	out := deviceJSON(a.tables.Topology(), d)
+	out.Moves = a.describeMoves(key)
+	return record(index, d.Version, out), nil
 }
 
 type putDeviceInput struct {

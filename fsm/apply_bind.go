@@ -116,6 +116,7 @@ func (x *bindBatch) bindRow(old *row, b *Binding, tenant Tenant, isNew bool) {
 		r.setOrigin(OriginPlaced)
 	}
 	if r.moved.By != 0 {
+		r.noteArrival(Place{b.Cluster, b.Node})
 		x.tables.bindMoved(&r, old.cluster)
 	}
 	if placed && tenant.Known() {

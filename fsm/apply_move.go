@@ -12,6 +12,7 @@ func (t *Tables) applyStartMove(index uint64, c *StartMove) Result {
 	m := &Move{
 		ID: t.moves.last() + 1, Spec: c.Spec, State: MoveRunning, By: c.By, Started: c.Millis, Last: c.Millis, Version: index, Progress: MoveProgress{Total: c.Total},
 	}
+	m.Traced = t.topo.Load().Features >= Level7
 	if c.Spec.Listed {
 		m.State = MoveListing
 	}

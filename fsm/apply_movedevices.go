@@ -61,6 +61,7 @@ func (t *Tables) applyMoveDevices(index uint64, c *MoveDevices) Result {
 		})
 		if ok {
 			touched++
+			topo.noteStep(&old, &r, m)
 			topo.keepSessions(&old, &r, revert)
 			t.devices.put(key, r)
 		}

@@ -16,13 +16,14 @@ type row struct {
 	seen     Day  // with flagSeen only
 	version  uint64
 	moved    MoveMark // with flagMoved only
+	trail    trail    // with flagMoved only
 	tenant   Tenant
 	others   OtherHomes
 	sessions sessionList
 }
 
 // The flags of a row; the two lowest bits are the Origin, those of flagEnforce the CloseMode. flagSeen says that seen is not zero, flagMoved that there is a
-// MoveMark.
+// MoveMark or a trail.
 const (
 	flagOrigin    = 0b00_0011
 	flagBlocked   = 0b00_0100
@@ -70,7 +71,7 @@ func (r row) device(key DeviceKey) Device {
 }
 
 // rowBytes is the fixed part of a device record in snapshots and checksums. A byte of pace follows it in a row with an enforce, two of seen in one with
-// flagSeen, a MoveMark in one with flagMoved, and its tenants and sessions if it has any, so a row without is what it was before there were such, checksum included.
+// flagSeen, a MoveMark and its trail in one with flagMoved, and its tenants and sessions if it has any, so a row without is what it was before there were such, checksum included.
 const (
 	rowBytes = 4 + 4 + 4 + 1 + 8
 	rowMore  = 1 + 2 + markBytes + tenantsHead // without other homes, which are rare
@@ -90,6 +91,8 @@ func (r row) append(dst []byte) []byte {
 	}
 	if r.flags&flagMoved != 0 {
 		dst = r.moved.append(dst)
+		dst[len(dst)-1] |= r.trail.stageBits()
+		dst = r.trail.append(dst)
 	}
 	if r.hasTenants() {
 		dst = r.appendTenants(dst)

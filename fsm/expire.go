@@ -139,6 +139,7 @@ func (t *Tables) applyExpire(index uint64, c *Expire) Result {
 		res.Touched++
 		if r.disposable() {
 			t.counts.leave(&r)
+			t.counts.noteExpiry(&r)
 			t.devices.remove(key)
 			continue
 		}

@@ -24,6 +24,8 @@ type model struct {
 	rulesVersion uint64
 
 	moves []Move // by number
+	// trails has the last four moves of each device, with 0 for a revert.
+	trails map[DeviceKey][]MoveID
 }
 
 type modelCluster struct {
@@ -38,6 +40,7 @@ type modelCluster struct {
 func (m *model) clone() *model {
 	c := *m
 	c.rows, c.clusters, c.moves = maps.Clone(m.rows), maps.Clone(m.clusters), slices.Clone(m.moves)
+	c.trails = maps.Clone(m.trails)
 	for name, cluster := range c.clusters {
 		cluster.nodes = slices.Clone(cluster.nodes)
 		c.clusters[name] = cluster
@@ -245,6 +248,7 @@ func (m *model) changeDevices(index uint64, c Command) (res Result) {
 			d := m.rows[key]
 			m.leave(&d)
 			delete(m.rows, key)
+			delete(m.trails, key)
 		}
 	case *Bind:
 		for _, b := range c.Bindings {
@@ -268,7 +272,11 @@ func (m *model) changeDevices(index uint64, c Command) (res Result) {
 			res.Touched++
 			if d.disposable() {
 				m.leave(&d)
+				for _, id := range m.trails[key] {
+					m.count(id, func(p *MoveProgress) { p.Expired++ })
+				}
 				delete(m.rows, key)
+				delete(m.trails, key)
 				continue
 			}
 			d.Binding, d.Seen, d.Version = 0, 0, index

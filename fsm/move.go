@@ -87,6 +87,8 @@ type Move struct {
 	Last int64 `cbor:"15,keyasint"`
 	// Tracked says that a batch had MoveDevices.Track.
 	Tracked bool `cbor:"16,keyasint,omitempty"`
+	// Traced says that the move began at Level7 or later, so each of its devices got a step in its trail.
+	Traced bool `cbor:"17,keyasint,omitempty"`
 }
 
 // MoveProgress counts the devices of a move.
@@ -108,6 +110,8 @@ type MoveProgress struct {
 
 	// Unchecked are devices that moved or returned as offline in a batch that was Partial.
 	Unchecked uint32 `cbor:"13,keyasint,omitempty"`
+	// Expired are moved devices whose records have expired, and with them their trails.
+	Expired uint32 `cbor:"14,keyasint,omitempty"`
 }
 
 // StartMove begins a move. With a list of devices, MarkMoveDevices with StageListed follow, and then a ChangeMove with MoveBegin.

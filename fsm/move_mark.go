@@ -49,13 +49,13 @@ func markFrom(b *[markBytes]byte) MoveMark {
 
 func (r *row) setMoved(m MoveMark) {
 	r.moved = m
-	r.setFlag(flagMoved, m.By != 0)
+	r.setFlag(flagMoved, m.By != 0 || r.trail != "")
 }
 
-// fits reports whether a mark can stand in a row with these flags.
-func (m MoveMark) fits(flags uint8, topo *Topology) bool {
-	if flags&flagMoved == 0 {
-		return m == MoveMark{}
+// fits reports whether a mark can stand in a row.
+func (m MoveMark) fits(r *row, topo *Topology) bool {
+	if m == (MoveMark{}) {
+		return (r.flags&flagMoved != 0) == (r.trail != "")
 	}
 	return m.By != 0 && m.Stage >= StageListed && m.Stage <= StageBackMissing && m.Cluster <= topo.lastCluster && m.Node <= topo.lastNode
 }

@@ -108,6 +108,7 @@ func (m *model) changeMoves(index uint64, c Command) (res Result) {
 		if len(m.moves) > 0 {
 			v.ID = m.moves[len(m.moves)-1].ID + 1
 		}
+		v.Traced = m.level >= Level7
 		if c.Spec.Listed {
 			v.State = MoveListing
 		}
@@ -215,6 +216,20 @@ func (m *model) changeMove(index uint64, c *ChangeMove) Result {
 	return Result{Version: v.Version}
 }
 
+func (m *model) noteStep(key DeviceKey, v *Move) {
+	if m.level < Level7 {
+		return
+	}
+	steps := append(slices.Clone(m.trails[key]), v.ID)
+	if v.Reverting {
+		steps[len(steps)-1] = 0
+	}
+	if m.trails == nil {
+		m.trails = map[DeviceKey][]MoveID{}
+	}
+	m.trails[key] = steps[max(0, len(steps)-4):]
+}
+
 func (m *model) moveDevices(index uint64, c *MoveDevices) (res Result) {
 	at := m.moveAt(c.Move)
 	switch {
@@ -251,6 +266,7 @@ func (m *model) moveDevices(index uint64, c *MoveDevices) (res Result) {
 		}
 		was := d
 		m.leave(&d)
+		m.noteStep(key, &v)
 		if p := &m.moves[at].Progress; v.Reverting {
 			d.Cluster, d.Binding = was.Moved.Cluster, was.Moved.Node
 			if d.Binding != 0 {

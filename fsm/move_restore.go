@@ -53,6 +53,7 @@ func (p *pinned) restoreMoves(running moveLog, otherCluster bool, index uint64, 
 		if r.moved.By != 0 {
 			r.moved.By += shift
 		}
+		r.trail = r.trail.rewrite(func(s *trailStep) { s.move += shift })
 		return r
 	})
 }

@@ -83,7 +83,7 @@ func (l moveLog) counted(counts moveCounts) moveLog {
 		p := &m.Progress
 		p.Total, p.Moved, p.Live, p.Arrived = p.Total+d.Total, p.Moved+d.Moved, p.Live+d.Live, p.Arrived+d.Arrived
 		p.Missing, p.Skipped, p.Reverted = p.Missing+d.Missing, p.Skipped+d.Skipped, p.Reverted+d.Reverted
-		p.Unchecked += d.Unchecked
+		p.Unchecked, p.Expired = p.Unchecked+d.Unchecked, p.Expired+d.Expired
 		if m.Tracked {
 			p.Diverted, p.BackLive, p.BackArrived = p.Diverted+d.Diverted, p.BackLive+d.BackLive, p.BackArrived+d.BackArrived
 			p.BackMissing, p.BackDiverted = p.BackMissing+d.BackMissing, p.BackDiverted+d.BackDiverted

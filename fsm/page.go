@@ -228,10 +228,11 @@ func appendRecord(dst []byte, key DeviceKey, r row) []byte {
 		dst = binary.LittleEndian.AppendUint16(dst, uint16(r.seen))
 	}
 	if r.flags&flagMoved != 0 {
-		dst = append(dst, byte(r.moved.Stage))
+		dst = append(dst, byte(r.moved.Stage)|r.trail.stageBits())
 		dst = binary.AppendUvarint(dst, uint64(r.moved.By))
 		dst = binary.AppendUvarint(dst, uint64(r.moved.Cluster))
 		dst = binary.AppendUvarint(dst, uint64(r.moved.Node))
+		dst = r.trail.append(dst)
 	}
 	if r.sessions != "" {
 		dst = r.packSessions(dst, form)
@@ -262,7 +263,7 @@ func recordKey(b []byte) []byte {
 // recordRow reads the row of a record, and how many bytes the record has.
 func recordRow(b []byte) (r row, size int) { return decodeRecord(b, true) }
 
-// decodeRecord is recordRow. Routing leaves the sessions out, which saves an allocation.
+// decodeRecord is recordRow. Routing leaves the sessions and the trail out, which saves allocations.
 func decodeRecord(b []byte, sessions bool) (r row, size int) {
 	length, at, pinned := recordHead(b)
 	at += length
@@ -287,9 +288,16 @@ func decodeRecord(b []byte, sessions bool) (r row, size int) {
 		at += 2
 	}
 	if r.flags&flagMoved != 0 {
-		r.moved.Stage = MoveStage(b[at])
+		stage := b[at]
+		r.moved.Stage = MoveStage(stage &^ withTrail)
 		at++
 		r.moved.By, r.moved.Cluster, r.moved.Node = MoveID(next()), ClusterID(next()), NodeID(next())
+		if stage&withTrail != 0 {
+			from := at + 1
+			if at = from + int(b[at]); sessions {
+				r.trail = trail(b[from:at])
+			}
+		}
 	}
 	if form&formMask == sessionsFirst {
 		if sessions {
@@ -322,7 +330,10 @@ func recordSize(b []byte) int {
 		at += 2
 	}
 	if b[0]&flagMoved != 0 {
-		at = skipNumbers(b, at+1, 3)
+		stage := b[at]
+		if at = skipNumbers(b, at+1, 3); stage&withTrail != 0 {
+			at += 1 + int(b[at])
+		}
 	}
 	if form&formMask == sessionsFirst {
 		size, tenants := measureSessions(b[at:])

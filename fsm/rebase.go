@@ -107,6 +107,9 @@ func (o Rebase) topology(from *Topology) *Topology {
 
 const restoreOperation = "restore backup"
 
+// IsRestore reports whether a change is the restore of a backup, which may have changed any record.
+func (c *Change) IsRestore() bool { return c.Operation == restoreOperation }
+
 // RestoredAfter reports whether the history has the restore of a backup behind an index.
 func (t *Tables) RestoredAfter(index uint64) bool {
 	return slices.ContainsFunc(t.Changes(index, MaxChanges), func(c Change) bool { return c.Operation == restoreOperation })

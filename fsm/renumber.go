@@ -60,6 +60,9 @@ func (p *pinned) renumber(onto *Topology, index uint64) error {
 	p.devices.rewrite(func(r row) row {
 		r.cluster, r.pin, r.binding, r.version = cluster(r.cluster), node(r.pin), node(r.binding), index
 		r.moved.Cluster, r.moved.Node = cluster(r.moved.Cluster), node(r.moved.Node)
+		r.trail = r.trail.rewrite(func(s *trailStep) {
+			s.from, s.to = Place{cluster(s.from.Cluster), node(s.from.Node)}, Place{cluster(s.to.Cluster), node(s.to.Node)}
+		})
 		for i, h := range r.others.All() {
 			r.others = r.others.with(i, TenantHome{h.Tenant, cluster(h.Cluster), node(h.Node)})
 		}

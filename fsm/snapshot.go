@@ -325,6 +325,9 @@ func (p *pinned) readRows(b *bufio.Reader, most int, counter *rowCounter) error 
 				return err
 			}
 			r.moved = markFrom(&mark)
+			if err := r.readTrail(b); err != nil {
+				return err
+			}
 		}
 		if hasTenants {
 			tenants, err := b.Peek(tenantsHead)
@@ -359,7 +362,7 @@ func (p *pinned) readRows(b *bufio.Reader, most int, counter *rowCounter) error 
 func (p *pinned) fits(r row) bool {
 	known := r.cluster == 0 || p.topo.byID[r.cluster] != nil
 	return known && r.pin <= p.topo.lastNode && r.binding <= p.topo.lastNode && r.version <= p.index && p.topo.fitsTenants(r) &&
-		r.moved.fits(r.flags, p.topo) && (r.flags&flagSeen != 0) == (r.seen != 0) && r.origin() <= OriginPlaced && r.pace <= maxPace
+		r.moved.fits(&r, p.topo) && r.trail.fits(p.topo) && (r.flags&flagSeen != 0) == (r.seen != 0) && r.origin() <= OriginPlaced && r.pace <= maxPace
 }
 
 func readPart(b *bufio.Reader, v any) error {

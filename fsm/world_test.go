@@ -190,7 +190,11 @@ func slowSum(tb testing.TB, t *Tables) (sum uint64, rows map[ClusterID]int) {
 		if d.Seen != 0 {
 			fields = append(fields, uint16(d.Seen))
 		}
-		if m := d.Moved; m.By != 0 {
+		if r, _ := t.devices.get(d.Key); r.trail != "" {
+			m := d.Moved
+			fields[3] = fields[3].(uint8) + 1<<7
+			fields = append(fields, uint32(m.By), uint32(m.Cluster), uint32(m.Node), uint8(m.Stage)+1<<7, uint8(len(r.trail)), []byte(r.trail))
+		} else if m := d.Moved; m.By != 0 {
 			fields[3] = fields[3].(uint8) + 1<<7
 			fields = append(fields, uint32(m.By), uint32(m.Cluster), uint32(m.Node), uint8(m.Stage))
 		} else if m != (MoveMark{}) {

@@ -47,13 +47,14 @@ type ChangedDevices struct {
 type ChangePage struct {
 	Items      []Change `json:"items" nullable:"false"`
 	NextCursor string   `json:"next_cursor,omitempty" doc:"Missing on the last page"`
+	Incomplete string   `json:"incomplete,omitempty" doc:"With device: which moves of the device the list may lack, and why"`
 }
 
 // ChangeQuery chooses changes. Zero fields match all.
 type ChangeQuery struct {
 	Since   time.Duration // only changes in this time before now
 	By      string        // name of the token
-	Device  string        // also changes of many devices that may include it
+	Device  string        // also its moves, and changes of many devices that may include it
 	Cluster string
 	Limit   int    // changes per page; 0 for the gateway's default
 	Cursor  string // NextCursor of the page before

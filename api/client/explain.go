@@ -30,6 +30,7 @@ type Explanation struct {
 	Recorded   bool          `json:"recorded" doc:"The device has a record"`
 	WouldBind  bool          `json:"would_bind" doc:"A successful CONNECT would write a binding"`
 	Index      uint64        `json:"index" doc:"Index of the tables that the explanation was made from"`
+	Moves      *DeviceMoves  `json:"moves,omitempty" doc:"The moves that took the device"`
 }
 
 // SkippedRule is a routing rule that does not apply to the device.

@@ -184,8 +184,9 @@ type Device struct {
 	// SeenDaysAgo counts replicated days, of which none is shorter than 24 hours.
 	SeenDaysAgo *uint32 `json:"seen_days_ago,omitempty" doc:"Days since a session last confirmed the binding; missing without a binding"`
 	// Enforce is the order of the last change, with the rate as it is kept.
-	Enforce *CloseOrder `json:"enforce,omitempty" doc:"What the last change asked for sessions that it puts in the wrong place; missing for next_connect"`
-	Shared  *SharedKey  `json:"shared,omitempty" doc:"Set if devices that routing rules tell apart from this one use its key too"`
+	Enforce *CloseOrder  `json:"enforce,omitempty" doc:"What the last change asked for sessions that it puts in the wrong place; missing for next_connect"`
+	Shared  *SharedKey   `json:"shared,omitempty" doc:"Set if devices that routing rules tell apart from this one use its key too"`
+	Moves   *DeviceMoves `json:"moves,omitempty" doc:"The moves that took the device; not in lists of devices"`
 }
 
 // SharedKey lists the other tenants of a device key.

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -27,7 +28,7 @@ change, and so is each other change of many devices.`,
 	f := c.Flags()
 	f.DurationVar(&q.Since, "since", 0, "only changes in this `TIME` before now, for example 12h")
 	f.StringVar(&q.By, "by", "", "only changes made with the token of this `NAME`")
-	f.StringVar(&q.Device, "device", "", "only changes of the device with this `KEY`, and changes of many devices that may include it")
+	f.StringVar(&q.Device, "device", "", "only changes of the device with this `KEY`, its moves, and changes of many devices that may include it")
 	f.StringVar(&q.Cluster, "cluster", "", "only changes of this `CLUSTER`, and of devices that were assigned to it or away from it")
 	limits := addLimitFlags(c, "changes", usualLimit)
 	registerClusterFlag(a, c)
@@ -35,25 +36,28 @@ change, and so is each other change of many devices.`,
 		if q.Since < 0 {
 			return usageError("--since must be more than 0")
 		}
-		items, more, err := changes(ctx, cl, q, limits.most())
+		all, err := changes(ctx, cl, q, limits.most())
 		if err != nil {
 			return err
 		}
 		if a.output == outputJSON {
-			err = a.printJSON(client.ChangePage{Items: items, NextCursor: more})
+			err = a.printJSON(all)
 		} else {
-			err = a.printTable("change list", []string{"TIME", "BY", "FROM", "OPERATION", "WHAT", "VALUES"}, changeRows(items), "FROM")
+			err = a.printTable("change list", []string{"TIME", "BY", "FROM", "OPERATION", "WHAT", "VALUES"}, changeRows(all.Items), "FROM")
 		}
-		if more != "" {
+		if all.Incomplete != "" {
+			fmt.Fprintf(a.stderr, "turnout: change list: incomplete: %s\n", oneLine(all.Incomplete))
+		}
+		if all.NextCursor != "" {
 			a.moreMatch("change list", "changes")
 		}
 		return err
 	})
 }
 
-// changes asks page by page until limit, 0 for no limit. more is the cursor of what was left. There are never more than 10 000.
-func changes(ctx context.Context, cl *client.Client, q client.ChangeQuery, limit int) (items []client.Change, more string, err error) {
-	items = []client.Change{}
+// changes asks page by page until limit, 0 for no limit. It returns the pages as one. There are never more than 10 000.
+func changes(ctx context.Context, cl *client.Client, q client.ChangeQuery, limit int) (client.ChangePage, error) {
+	items := []client.Change{}
 	for {
 		q.Limit = pageSize
 		if limit > 0 {
@@ -61,14 +65,15 @@ func changes(ctx context.Context, cl *client.Client, q client.ChangeQuery, limit
 		}
 		page, err := cl.ChangePage(ctx, q)
 		if err != nil {
-			return nil, "", err
+			return client.ChangePage{}, err
 		}
 		items = append(items, page.Items...)
 		if page.NextCursor == "" || limit > 0 && len(items) >= limit {
-			return items, page.NextCursor, nil
+			page.Items = items
+			return page, nil
 		}
 		if page.NextCursor == q.Cursor {
-			return nil, "", errors.New("list changes: the gateway returned the same page again")
+			return client.ChangePage{}, errors.New("list changes: the gateway returned the same page again")
 		}
 		q.Cursor = page.NextCursor
 	}

@@ -13,6 +13,14 @@ import (
 	"github.com/turnout-mqtt/turnout/test/harness/tables"
 )
 
+var movesOfDevice = &client.DeviceMoves{
+	Items: []client.DeviceMove{
+		{Move: 7, Kind: "revert", From: "east", FromNode: "e1", To: "west", By: "ops", Started: time.Unix(1_900_000_000, 0)},
+		{Move: 7, Kind: "move", From: "west", To: "east", ToNode: "e1"},
+	},
+	Incomplete: "what move 2 did to this device is not known, because a backup was restored since",
+}
+
 func TestChangeVerbs(t *testing.T) {
 	at := time.Date(2030, 5, 1, 12, 0, 0, 0, time.UTC)
 	page := client.ChangePage{Items: []client.Change{
@@ -29,6 +37,7 @@ func TestChangeVerbs(t *testing.T) {
 		answers    [][]answer
 	}{
 		{"change_list", "change list --since 12h --by ops --device meter-17 --cluster west", [][]answer{ok(page)}},
+		{"change_list_incomplete", "change list --device d", [][]answer{ok(client.ChangePage{Incomplete: movesOfDevice.Incomplete})}},
 		{"change_list_all", "change list --all", [][]answer{ok(first), ok(second)}},
 		{"change_list_limit", "change list --limit 2 -o json", [][]answer{ok(first)}},
 	} {

@@ -111,7 +111,7 @@ func (a *app) deviceGet() *cobra.Command {
 				fields = append(fields, field{"other tenant", o.Cluster + "/" + nodeRef(o.Binding) + ", rule: " + cmp.Or(o.Rule, "none")})
 			}
 		}
-		return a.printFields(fields)
+		return a.printFields(append(fields, listMoveFields(d.Moves)...))
 	})
 }
 
@@ -201,7 +201,7 @@ func (a *app) printExplanation(e client.Explanation) error {
 	} else if k != nil {
 		fields = append(fields, field{"key of the CONNECT", *k})
 	}
-	if err := a.printFields(fields); err != nil || len(e.Nodes) == 0 {
+	if err := a.printFields(append(fields, listMoveFields(e.Moves)...)); err != nil || len(e.Nodes) == 0 {
 		return err
 	}
 	fmt.Fprintln(a.stdout)

@@ -264,6 +264,8 @@ func TestVerbs(t *testing.T) {
 			"GET /v1/devices/mistyped": refused(404, client.Problem{Code: client.CodeNotFound, Detail: "there is no such record"}), "PATCH /v1/devices/mistyped": ok(written),
 		}},
 		{"device_get", "device get meter/0001", "", map[string][]answer{"GET /v1/devices/meter%2F0001": ok(meter)}},
+		{"device_get_moves", "device get d", "", map[string][]answer{"GET /v1/devices/d": ok(client.Device{Key: "d", Cluster: "west", Moves: movesOfDevice})}},
+		{"device_route_moves", "device route d", "", map[string][]answer{"GET /v1/devices/d/route": ok(client.Explanation{Key: "d", Moves: movesOfDevice})}},
 		{"device_get_json", "device get meter/0001 -o json", "", map[string][]answer{"GET /v1/devices/meter%2F0001": ok(meter)}},
 		{"device_route", "device route d", "", map[string][]answer{"GET /v1/devices/d/route": ok(client.Explanation{
 			Key: "d", Verdict: "route", Reason: "assigned", Cluster: "west", Recorded: true, WouldBind: true, Index: 50,

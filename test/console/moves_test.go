@@ -63,6 +63,9 @@ func TestMove(t *testing.T) {
 					t.Fatalf("%s is not in %s", id, to)
 				}
 			}
+			b.open("/devices/pump-007")
+			b.sees("Last moved by", fmt.Sprintf("move %d, %s/", i+1, from), "start move 1", "cluster: west → east")
+			b.harmless()
 		})
 	}
 }

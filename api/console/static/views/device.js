@@ -4,7 +4,7 @@ import { call, can, url } from '../api.js'
 import { ago, bytes, deviceName, nodeName, number, time, words } from '../format.js'
 import { ask } from '../form.js'
 import { follow } from '../live.js'
-import { at, button, facts, head, notice, partial, section, status, table } from '../ui.js'
+import { at, button, facts, head, notice, partial, section, sentence, status, table } from '../ui.js'
 import { cause, remedy } from '../words.js'
 import { values } from './changes.js'
 
@@ -33,6 +33,7 @@ export async function open(page, { key }) {
       ['Cluster', device.cluster ? h('a', { href: at`/clusters/${device.cluster}` }, device.cluster) : 'none'], ['Chosen by', { assigned: 'an operator', placed: 'the policy or a rule, when it first connected' }[device.origin]],
       ['Pinned to', device.pin && nodeName(device.pin) + (device.pin_strict ? ', and no other node' : '')], ['Returns to', device.binding && nodeName(device.binding)],
       ['Other tenants with this key', device.shared?.others.map(o => o.cluster + (o.rule ? ` (rule ${o.rule})` : '')).join(', ')],
+      ['Last moved by', device.moves?.items.length ? describeMove(device.moves.items[0]) : null],
       ['Last confirmed', device.seen_days_ago === undefined ? null : device.seen_days_ago === 0 ? 'today' : number(device.seen_days_ago) + ' days ago'],
     ]) : null)
     replace(route, h('p', explained.steps.filter(s => !s.startsWith('Try ')).join(' ')), explained.nodes.length ? table('Nodes in the order in which they are tried', [
@@ -49,9 +50,9 @@ export async function open(page, { key }) {
       { name: 'Node', cell: c => c.node || '–' }, { name: 'Gateway', cell: c => c.gateway_name || c.gateway }, { name: 'From', cell: c => c.remote },
     ], log.items, ['The gateways remember nothing of it. A device that fails before it sends its name, for example because of its certificate, is among the ', h('a', { href: at`/refusals` + '?reason=tls_handshake' }, 'refusals without a name'), '.']))
     replace(changes, table('Changes', [
-      { name: 'Time', cell: c => time(c.time) }, { name: 'Who', cell: c => c.by || c.from || '–' }, { name: 'What', cell: c => c.operation },
+      { name: 'Time', cell: c => time(c.time) }, { name: 'Who', cell: c => c.by || c.from || '–' }, { name: 'What', cell: describeOperation },
       { name: 'Values', kind: 'text', cell: values },
-    ], done.items, 'No operator changed it lately.'))
+    ], done.items, 'No operator changed it lately.'), done.incomplete ? h('p', status('warn', 'Incomplete'), ' ', sentence(done.incomplete)) : null)
     replace(actions, buttons(live.items.length > 0))
   }
 
@@ -136,6 +137,17 @@ export async function open(page, { key }) {
   follow({ device: key, type: 'refused,connected,ended,change' }, page.soon(load, 300))
   await page.every(15, load)
   if (!can('operate')) actions.remove()
+}
+
+// describeOperation names a change, and links to its move if it has one.
+function describeOperation(c) {
+  return / (move|rebalance)$/.test(c.operation) ? h('a', { href: at`/moves/${c.name}` }, `${c.operation} ${c.name}`) : c.operation
+}
+
+function describeMove(m) {
+  const place = (cluster, node) => node ? `${cluster}/${node}` : cluster
+  return h('span', h('a', { href: at`/moves/${m.move}` }, `${m.kind === 'revert' ? 'revert of move' : m.kind} ${m.move}`),
+    `, ${place(m.from, m.from_node)} → ${place(m.to, m.to_node)}`, m.started ? [', started ', time(m.started)] : null, m.by ? ` by ${m.by}` : null)
 }
 
 // verdict says in one line how the device is.
