@@ -30,10 +30,6 @@ func (n *Node) followRestores(ctx context.Context) {
 	}
 }
 
-func (n *Node) findUnreadable(ctx context.Context, at fsm.Place) ([]string, error) {
-	return retained.FindUnreadable(ctx, n.retained, n.tables.Topology(), at)
-}
-
 func (n *Node) repairPlaces(ctx context.Context) {
 	if n.awaitParts(ctx) == nil {
 		n.ledger.RepairPlaces(ctx, ledger.Repair{

@@ -21,15 +21,6 @@ const (
 
 var testLevels = strings.NewReplacer("+", testLevel, "#", testLevel)
 
-// FindUnreadable returns the device topics that the channel may not read at a broker, or may not write.
-func FindUnreadable(ctx context.Context, b Brokers, topo *fsm.Topology, at fsm.Place) ([]string, error) {
-	hidden, err := testReading(ctx, b, at, listFilters(topo, testLevel))
-	for i := range hidden {
-		hidden[i] = strings.ReplaceAll(hidden[i], testLevel, "{key}")
-	}
-	return hidden, err
-}
-
 // ListTestFilters returns the filters that a copy lists for a device: those of the device topics, and the gateways'
 // own. The key is made up, and so is each topic that [FillTestTopic] makes of a filter.
 func ListTestFilters(topo *fsm.Topology, key fsm.DeviceKey) (devices, own []string) {

@@ -131,8 +131,8 @@ func TestHiddenValuesAreNotCalledCopied(t *testing.T) {
 		w.setValues(west, values{"state": "on"})
 		w.brokers[west].hidden = "devices/"
 		w.movePump(west, east, fsm.RetainedUnlisted, values{})
-		for broker, want := range map[int][]string{west: {"devices/{key}/#"}, east: nil} {
-			got, err := FindUnreadable(w.t.Context(), w.store, w.Topology(), placeOf(broker))
+		for broker, want := range map[int][]string{west: {"devices/" + testLevel + "/#"}, east: nil} {
+			got, err := testReading(w.t.Context(), w.store, placeOf(broker), listFilters(w.Topology(), testLevel))
 			if err != nil || !slices.Equal(got, want) {
 				w.t.Errorf("broker %d hides %v, %v", broker, got, err)
 			}

@@ -165,7 +165,9 @@ func TestEachIndependentNodeIsTried(t *testing.T) {
 	wantProblems(t, newTrial(t).TryCluster(t.Context(), c), `--channel-credential: at nodes "n1", "n2", the channel's user`)
 
 	c.Spec.Channel.Topic, c.Nodes = "to/{key}", c.Nodes[:1] // the tables do not know this device topic yet
-	wantProblems(t, newTrial(t).TryCarrying(t.Context(), c, c.Nodes[0]), "--channel-credential: the channel's user may not write to/{key},")
+	wantProblems(t, newTrial(t).TryNode(t.Context(), c, c.Nodes[0]),
+		"--channel-credential: the channel's user may not write to/{key}, so retained messages",
+		"--channel-credential: the channel's user may not write to/{key}, so commands")
 }
 
 func TestTrialDisturbsNobody(t *testing.T) {
@@ -205,8 +207,9 @@ func TestTrialDisturbsNobody(t *testing.T) {
 func TestOtherChannelsCarryWithTheReplyCredential(t *testing.T) {
 	t.Parallel()
 	c := newCluster(startMosquitto(t, allRights).Address())
-	c.Spec.Channel.Kind, c.Spec.Channel.Credential = fsm.ChannelEMQX, writeCredential(t, "gateway:secret")
-	wantProblems(t, newTrial(t).TryCarrying(t.Context(), c, c.Nodes[0]), "--reply-credential: the channel's user may not write")
+	c.Spec.Channel.URL = "http://" + c.Nodes[0].Address // only a connection is tried
+	c.Spec.Channel.Kind, c.Spec.Channel.Credential = fsm.ChannelHTTP, writeCredential(t, "gateway:secret")
+	wantProblems(t, newTrial(t).TryNode(t.Context(), c, c.Nodes[0]), "--reply-credential: the channel's user may not write")
 	c.Spec.Channel.ReplyCredential = c.Spec.Channel.Credential
-	wantProblems(t, newTrial(t).TryCarrying(t.Context(), c, c.Nodes[0]))
+	wantProblems(t, newTrial(t).TryNode(t.Context(), c, c.Nodes[0]))
 }

@@ -63,11 +63,25 @@ func (t Trial) newRun(c *fsm.Cluster, node fsm.Node) *run {
 	return &run{Trial: t, cluster: c, channel: &c.Spec.Channel, node: node, key: retained.NewTestKey()}
 }
 
-// TryCarrying tries at one node what the copy of retained messages needs. It ends within five seconds.
-func (t Trial) TryCarrying(ctx context.Context, c *fsm.Cluster, node fsm.Node) []Problem {
+// TryNode tries at one node what moving devices need: the copy of retained messages, and commands. Only the copy can
+// be reported as unknown. It ends within five seconds.
+func (t Trial) TryNode(ctx context.Context, c *fsm.Cluster, node fsm.Node) []Problem {
 	ctx, cancel := context.WithTimeout(ctx, trialTime)
 	defer cancel()
-	return t.newRun(c, node).tryCarrying(ctx)
+	r := t.newRun(c, node)
+	var running sync.WaitGroup
+	var commands []Problem
+	running.Go(func() {
+		if r.sendsToNodes() {
+			commands = r.tryCommands(ctx)
+		} else if r.channel.Kind != fsm.ChannelNone {
+			commands = r.tryServer(ctx)
+		}
+	})
+	carrying := r.tryCarrying(ctx)
+	running.Wait()
+	commands = slices.DeleteFunc(commands, func(p Problem) bool { return p.Unknown || slices.Contains(carrying, p) })
+	return append(carrying, commands...)
 }
 
 // TryCluster tries all that the settings of a cluster ask of its channel, at each of its independent nodes. It ends
@@ -89,7 +103,7 @@ func (t Trial) TryCluster(ctx context.Context, c *fsm.Cluster) []Problem {
 	for i, node := range nodes {
 		slots <- struct{}{} // after the deadline, a node fails at once
 		running.Go(func() {
-			atNodes[i] = t.newRun(c, node).tryNode(ctx)
+			atNodes[i] = t.newRun(c, node).tryAtNode(ctx)
 			<-slots
 		})
 	}
@@ -97,8 +111,8 @@ func (t Trial) TryCluster(ctx context.Context, c *fsm.Cluster) []Problem {
 	return append(general, joinNodes(nodes, atNodes)...)
 }
 
-// tryNode tries all that the channel does at a node.
-func (r *run) tryNode(ctx context.Context) []Problem {
+// tryAtNode tries all that the channel does at a node.
+func (r *run) tryAtNode(ctx context.Context) []Problem {
 	var running sync.WaitGroup
 	var commands, replies, carrying []Problem
 	if r.sendsToNodes() {

@@ -80,7 +80,7 @@ func TestSilenceProvesNothing(t *testing.T) {
 			_, _ = io.Copy(io.Discard, conn)
 		}))
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-		wantProblems(t, newTrial(t).TryCarrying(ctx, c, c.Nodes[0]), "--channel-credential? the gateway could not find out")
+		wantProblems(t, newTrial(t).TryNode(ctx, c, c.Nodes[0]), "--channel-credential? the gateway could not find out")
 		cancel()
 	}
 }
