@@ -30,6 +30,7 @@ type app struct {
 	process *upgrade.Process // set by serve
 	conn    connection
 	output  string // outputTable or outputJSON
+	running string // the verb, such as "cluster add"
 	started bool   // the command line was understood and a verb runs
 }
 
@@ -106,7 +107,7 @@ turnout serve runs a gateway. Most other commands ask the admin API of a running
 // verb makes a function the body of a command. From here on an error is a failure, no longer a misuse.
 func (a *app) verb(f func(ctx context.Context, args []string) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, args []string) error {
-		a.started = true
+		a.started, a.running = true, strings.TrimPrefix(c.CommandPath(), "turnout ")
 		return f(c.Context(), args)
 	}
 }

@@ -20,9 +20,8 @@ type changeFlags struct {
 	*writeFlags
 	dry, force, yes bool
 
-	command *cobra.Command
-	input   string          // the file that the verb reads its data from, if any; - is standard input
-	shown   map[string]bool // findings that were printed already
+	input string          // the file that the verb reads its data from, if any; - is standard input
+	shown map[string]bool // findings that were printed already
 }
 
 const forceUsage = "make the change although it destroys messages or locks out devices"
@@ -36,13 +35,11 @@ func addChangeFlags(c *cobra.Command, alsoForces string) *changeFlags {
 
 // addAssessmentFlags is addChangeFlags without --force, for changes that no finding blocks.
 func addAssessmentFlags(c *cobra.Command) *changeFlags {
-	k := &changeFlags{writeFlags: addWriteFlags(c), command: c}
+	k := &changeFlags{writeFlags: addWriteFlags(c)}
 	c.Flags().BoolVar(&k.dry, "dry-run", false, "change nothing, and say what would change and what would be lost")
 	c.Flags().BoolVarP(&k.yes, "yes", "y", false, "do not ask on a terminal, even if something would be lost")
 	return k
 }
-
-func (k *changeFlags) verb() string { return strings.TrimPrefix(k.command.CommandPath(), "turnout ") }
 
 // assessedChange is one change, however many requests it takes. R is the gateway's answer.
 type assessedChange[R any] struct {

@@ -175,6 +175,7 @@ func TestEveryWriteIsAssessed(t *testing.T) {
 }
 
 func TestChangesInScripts(t *testing.T) {
+	t.Parallel()
 	for _, v := range changeVerbs {
 		t.Run(v.line, func(t *testing.T) {
 			plain := run(t, nil, "", v.args(t, newAssessingGateway(t, nil), "")...)
@@ -217,6 +218,7 @@ func TestChangesInScripts(t *testing.T) {
 }
 
 func TestChangesAtOlderGateway(t *testing.T) {
+	t.Parallel()
 	for _, v := range changeVerbs {
 		if strings.HasPrefix(v.line, "apply") { // it came with both parameters
 			continue

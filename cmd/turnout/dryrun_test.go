@@ -67,6 +67,7 @@ func TestDryRunHasVerdictOfRealRun(t *testing.T) {
 
 // Against a real gateway, the dry run of each single write changes nothing, and ends as its real run does.
 func TestDryRunOfSingleWrites(t *testing.T) {
+	t.Parallel()
 	s := startServe(t, "--config", writeFile(t, "turnout.yaml", keepOpen), "--name", "gw", "--data-dir", t.TempDir())
 	defer func() {
 		s.signals <- syscall.SIGTERM

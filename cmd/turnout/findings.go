@@ -45,7 +45,7 @@ func (a *app) printFindings(k *changeFlags, found *client.Assessment) {
 		text := describeFinding(f)
 		if !k.shown[text] {
 			k.shown[text] = true
-			fmt.Fprintf(a.stderr, "turnout: %s: %s: %s%s\n", k.verb(), oneLine(label), text, describeRemedy(a.stderr, f))
+			fmt.Fprintf(a.stderr, "turnout: %s: %s: %s%s\n", a.running, oneLine(label), text, describeRemedy(a.stderr, f))
 		}
 	}
 }

@@ -47,7 +47,7 @@ func (a *app) moveAction(action, short, done string, goesOn bool) *cobra.Command
 		c.Flags().BoolVar(&follow, "follow", false, "show the progress until the end; the exit code is 0 if all went well")
 		c.MarkFlagsMutuallyExclusive("dry-run", "follow")
 	} else { // it moves no device, so there is nothing to assess or to ask
-		w = &changeFlags{writeFlags: addWriteFlags(c), command: c, yes: true}
+		w = &changeFlags{writeFlags: addWriteFlags(c), yes: true}
 	}
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		id, err := moveNumber(args[0])

@@ -176,7 +176,7 @@ func (a *app) startMove(
 		assessment: func(res client.MoveResult) *client.Assessment { return res.Assessment },
 		printDryRun: func(res client.MoveResult) error {
 			p := res.Plan
-			if err := a.printPlan(ctx, cl, pace.verb(), &spec, p); err != nil || p.Refusal == "" {
+			if err := a.printPlan(ctx, cl, a.running, &spec, p); err != nil || p.Refusal == "" {
 				return err
 			}
 			if spec.Kind == "rebalance" && p.Devices == 0 && !p.NewRing {
@@ -195,7 +195,7 @@ func (a *app) reportStartedMove(
 	if res.Move == nil {
 		return errors.New("the gateway did not say which move it started")
 	}
-	m, verb := res.Move, pace.verb()
+	m, verb := res.Move, a.running
 	if rows > m.Progress.Total {
 		fmt.Fprintf(a.stderr, "turnout: %s: %d of the %d rows in the list move no device: it has no record, stays where it is, or is repeated; --dry-run shows the reasons\n",
 			verb, rows-m.Progress.Total, rows)

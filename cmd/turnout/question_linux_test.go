@@ -31,6 +31,7 @@ func runOnTerminal(t *testing.T, typed string, args []string) (code int, shown s
 const endOfInput = "\x04"
 
 func TestChangesOnTerminal(t *testing.T) {
+	t.Parallel()
 	for _, v := range changeVerbs {
 		if v.line == restoreLine {
 			continue

@@ -187,7 +187,7 @@ func TestServe(t *testing.T) {
 		want string
 	}{
 		{[]string{"cluster", "add", "lab", "--node", "a=127.0.0.1:1884"}, "turnout: cluster add: 412 conflict"},
-		{[]string{"cluster", "add", "west", "--url", "ftp://x"}, "management_urls[0]"},
+		{[]string{"cluster", "add", "west", "--url", "ftp://x"}, "--management-url[0]"},
 		{[]string{"cluster", "remove", "lab"}, "turnout: cluster remove: 409 in_use"},
 		{[]string{"device", "get", "nobody"}, "turnout: device get: 404 not_found"},
 		{[]string{"device", "assign", "d", "east"}, "turnout: device assign: 4"},

@@ -160,7 +160,7 @@ backup; the error of another gateway names the leader. The list of gateways, the
 session is closed.`,
 	}
 	f := c.Flags()
-	w := &changeFlags{writeFlags: &writeFlags{}, command: c}
+	w := &changeFlags{writeFlags: &writeFlags{}}
 	f.BoolVarP(&w.yes, "yes", "y", false, "restore, instead of only verifying")
 	f.BoolVar(&w.dry, "dry-run", false,
 		"only verify, even with --yes; the exit code is 1 if the restore would be refused")
