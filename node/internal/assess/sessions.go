@@ -161,8 +161,8 @@ func (t *Tally) tryChannels(ctx context.Context, places map[fsm.ClusterID]fsm.Pl
 			mu.Lock()
 			defer mu.Unlock()
 			w := wording{kind: channelFails, before: "retained messages and commands may be lost, because the channel of", noun: "cluster"}
-			for _, problem := range problems {
-				w.after, w.remedy = "failed a test", problem
+			if len(problems) > 0 {
+				w.after, w.remedy = "failed a test", strings.Join(problems, "; ")
 				t.report.add(w, groupOf(string(c.Name)))
 			}
 			if err != nil {
