@@ -18,6 +18,7 @@ type stopCheck struct {
 	whole   bool                // all nodes of the cluster stop
 	nodes   map[fsm.NodeID]bool // with the nodes of other clusters that have the same address
 	vacate  string              // the remedy for devices
+	vacated bool                // the devices have another home already
 	report  report
 
 	waiting, unrecorded, retained, pinned, expected group
@@ -37,6 +38,8 @@ func (a *Assessor) CheckStop(ctx context.Context, cluster fsm.ClusterID, node fs
 	if err := a.Scan(ctx, fsm.DeviceFilter{}, s.addDevice); err != nil {
 		return client.StopCheck{}, err
 	}
+	n, _ := s.cluster.Node(node)
+	s.vacated = n.Leaving() && s.cluster.NodesTaking() > 0 || a.o.Tables.DevicesIn(cluster) == 0
 	s.reportDevices()
 	s.reportSettings(node, a.o.Tables.DevicesIn)
 	s.reportApplications(a.listApplications(ctx, false))
@@ -106,7 +109,10 @@ func (s *stopCheck) reportConnected(counts client.SessionCounts) {
 }
 
 func (s *stopCheck) reportDevices() {
-	wait := s.vacate + ", and wait until each device has connected to its new broker"
+	wait := "wait until each device has connected to its new broker"
+	if !s.vacated {
+		wait = s.vacate + ", and " + wait
+	}
 	if !s.cluster.Spec.CarrySessions && !s.survives() {
 		wait = fmt.Sprintf(`"turnout cluster set %s --carry-sessions" lets them follow; then `, s.cluster.Name) + wait
 	}
