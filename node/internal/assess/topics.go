@@ -39,10 +39,28 @@ func reaches(topo *fsm.Topology, cluster fsm.ClusterID) bool {
 	return other.Kind == fsm.OtherTopicsAll || other.Kind == fsm.OtherTopicsCluster && other.Cluster == nameCluster(topo, cluster)
 }
 
+// cutsOffSession reports whether other topics stop going to a session that has yet to follow its device to a cluster
+// where they go.
+func (t *Tally) cutsOffSession(p *path) bool {
+	before, after := t.before.topo, t.after.topo
+	return after.Settings.OtherTopics.Kind == fsm.OtherTopicsCluster && reaches(after, p.to.Cluster) &&
+		after.ClusterByID(p.session.Cluster) != nil && reaches(before, p.session.Cluster) && !reaches(after, p.session.Cluster)
+}
+
+// findUnreached returns the cluster in which the devices of a path would miss other topics.
+func (t *Tally) findUnreached(p *path) fsm.ClusterID {
+	if t.cutsOffSession(p) {
+		return p.session.Cluster
+	}
+	return p.to.Cluster
+}
+
 // seesTopics reports whether the filters of the devices on a path matter.
 func (t *Tally) seesTopics(p *path) bool {
 	before, after := t.before.topo, t.after.topo
 	switch {
+	case t.cutsOffSession(p):
+		return true
 	case p.was.Cluster == 0 || p.to.Cluster == 0 || reaches(after, p.to.Cluster):
 		return false
 	case after.Settings.OtherTopics.Kind == fsm.OtherTopicsRefuse: // it tells an application, but no other publisher
@@ -62,7 +80,7 @@ func (t *Tally) countTopics(h *fsm.Holding, p *path, n *topicCount) {
 		foreign = t.findForeign(h.Key, t.assessor.o.Tables.ListFilters(h, key.stated))
 		t.filters[key] = foreign
 	}
-	filter, reached := foreign.newly, reaches(t.before.topo, p.was.Cluster)
+	filter, reached := foreign.newly, reaches(t.before.topo, p.was.Cluster) || t.cutsOffSession(p)
 	switch refuse := fsm.OtherTopicsRefuse; {
 	case t.after.topo.Settings.OtherTopics.Kind == refuse:
 		filter, reached = foreign.group, false
@@ -121,8 +139,9 @@ func (t *Tally) reportTopics() {
 	other := t.after.topo.Settings.OtherTopics
 	filters := map[fsm.ClusterID]string{} // one example for each cluster, so that the paths share a finding
 	for p, n := range t.paths {
-		if f, known := filters[p.to.Cluster]; n.topics.filter != "" && (!known || n.topics.filter < f) {
-			filters[p.to.Cluster] = n.topics.filter
+		in := t.findUnreached(&p)
+		if f, known := filters[in]; n.topics.filter != "" && (!known || n.topics.filter < f) {
+			filters[in] = n.topics.filter
 		}
 	}
 	for p, n := range t.paths {
@@ -130,9 +149,10 @@ func (t *Tally) reportTopics() {
 		if other.Kind == fsm.OtherTopicsRefuse {
 			cause = fmt.Sprintf("those published in cluster %s stay there", t.nameBefore(p.was.Cluster))
 		}
-		to := t.nameAfter(p.to.Cluster)
+		in := t.findUnreached(&p)
+		to := t.nameAfter(in)
 		t.report.add(ofDevices(groupTopics, fmt.Sprintf("in cluster %s will miss messages on topics such as %.64q, because %s",
-			to, filters[p.to.Cluster], cause), remedy), n.topics.missing)
+			to, filters[in], cause), remedy), n.topics.missing)
 		t.report.add(ofDevices(groupTopicsUnknown, fmt.Sprintf("in cluster %s may subscribe to group topics and will miss "+
 			"those messages, because %s", to, cause), remedy), n.topics.unknown)
 	}
