@@ -113,7 +113,8 @@ func (t *Tally) reportApplications(ctx context.Context) {
 			if a.hasQueueAt(t.before.topo, leg) && !t.keepsBroker(&a, leg) {
 				w := ofApplications(applicationQueue, "messages for", fmt.Sprintf("may wait in %s, and will be lost",
 					describePlace(t.before.topo, fsm.Place(leg))), connectOrRemove)
-				w.blocks = true
+				// A connected application counts as behind at a broker that has stopped. After a drain, that proves nothing.
+				w.blocks = a.live == nil || !isDraining(t.before.topo, fsm.Place(leg))
 				t.report.add(w, a.asGroup())
 			}
 		}

@@ -247,6 +247,12 @@ func TestFindingsAboutTopics(t *testing.T) {
 			w.visit("a", "west", "w1", "groups/firmware")
 			return otherTopics(fsm.OtherTopicsCluster, "east")
 		}, "", "group_topics 1 a"},
+		{"narrow it before a session has followed", func(w *world) fsm.Command {
+			w.Write(otherTopics(fsm.OtherTopicsAll, ""))
+			w.visit("a", "west", "w1", "groups/firmware")
+			w.vacateWest()
+			return otherTopics(fsm.OtherTopicsCluster, "east")
+		}, "", "group_topics 1 a"},
 		{"other device topics", func(w *world) fsm.Command {
 			w.Write(otherTopics(fsm.OtherTopicsCluster, "east"))
 			return &fsm.PutSettings{DeviceTopics: &fsm.DeviceTopicsChange{Templates: []fsm.TopicTemplate{"things/{key}/#"}}}
@@ -273,6 +279,12 @@ func TestFindingsAboutApplications(t *testing.T) {
 			w.connectApplication("*").Behind = []string{"west/w2"}
 			return removeWest
 		}, "", "application_queue! 1 billing"},
+		{"remove a drained node whose broker has stopped", func(w *world) fsm.Command {
+			w.carryAllEast()
+			w.Write(drain("w2"))
+			w.connectApplication("*").Behind = []string{"west/w2"}
+			return w.putCluster("west", withNodes("w1"))
+		}, "", "application_queue 1 billing"},
 		{"remove a cluster while a gateway is silent", func(w *world) fsm.Command {
 			w.carryAllEast()
 			w.silent = []string{"id-001"}
