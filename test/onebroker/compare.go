@@ -23,6 +23,7 @@ const (
 	NoSession     Kind = "Session Present 0"
 	FalseSession  Kind = "Session Present 1"
 	NoReply       Kind = "reply not shown"
+	FalseFinding  Kind = "wrong finding"
 )
 
 // Difference is one thing by which a client could tell Turnout from the plain broker.
@@ -74,12 +75,16 @@ func Compare(h *History, plain, turnout *Record, scope Scope) (all []Difference)
 	for _, command := range turnout.Unanswered {
 		all = append(all, Difference{Kind: NoReply, Client: "operator", Payload: command, Round: turnout.Sent[command].Round})
 	}
-	for i := range all {
-		all[i].Excuse = findExcuse(h, turnout, &all[i])
+	for _, f := range turnout.WrongFindings {
+		all = append(all, Difference{Kind: FalseFinding, Client: "operator", Payload: f.Text, Round: f.Round})
 	}
 	slices.SortFunc(all, func(a, b Difference) int {
 		return cmp.Or(cmp.Compare(a.Round, b.Round), cmp.Compare(a.String(), b.String()))
 	})
+	claimed := claims{}
+	for i := range all {
+		all[i].Excuse = findExcuse(h, turnout, &all[i], claimed)
+	}
 	return all
 }
 

@@ -67,8 +67,8 @@ func refuses(payload string) change {
 	return func(_ *History, r *Record) { r.Sent[payload].Acknowledged = false }
 }
 
-func tells(source Source, round int, text string) change {
-	return func(_ *History, r *Record) { r.Notices = append(r.Notices, Notice{source, round, text}) }
+func alarms(text string) change {
+	return func(_ *History, r *Record) { r.Alarms = append(r.Alarms, text) }
 }
 
 func ends(how Ending, round int) change {
@@ -99,14 +99,13 @@ func TestCompare(t *testing.T) {
 		will, swapUp       = gets(billing, "up 1", "up 2", "will"), gets(billing, "up 2", "up 1")
 		clean              = func(h *History, _ *Record) { h.Clients[0].Session = Clean }
 		heeds              = func(h *History, _ *Record) { h.Heeds = true }
-		late               = func(h *History, _ *Record) { h.LateCarrying = true }
 		blind              = func(h *History, _ *Record) { h.BlindChannel = true }
 		qos0               = func(_ *History, r *Record) { r.Sent["b"].Do, r.Sent["b"].Acknowledged = PublishQoS0, false }
 		expired            = func(_ *History, r *Record) { c := r.Connections[meter][0]; c.MustNotResume, c.Present = true, true }
 		deletes            = func(_ *History, r *Record) { r.Sent["new"].Do = Delete }
 		noReply            = func(_ *History, r *Record) { r.Unanswered = []string{"b"} }
-		unknown            = tells(DryRun, 1, "subscriptions_unknown")
-		unread             = tells(MoveReport, 1, "retained: unlisted")
+		unknown            = warns("subscriptions_unknown", 1, "", meter)
+		unread             = warns("channel_fails", 1, "", "west")
 		heldA              = holdings{Sessions: []string{meter}, Messages: []string{"a"}}
 		heldNothing        = holdings{Sessions: []string{meter}, Messages: []string{}}
 		emptiedAgain       = func(_ *History, r *Record) {
@@ -156,10 +155,10 @@ func TestCompare(t *testing.T) {
 		"the value came later":            {WrongRetained, false, []change{finds(meter), fails(EmptyBroker, "w1", 2, heldNothing)}},
 		"and went with a second restart":  {WrongRetained, excused, emptiedTwice},
 		"unless the device had moved":     {WrongRetained, false, append(emptiedTwice, returns(1, 7, true))},
-		"unknown subscriptions":           {NoSession, excused, []change{late, unknown, returns(1, 7, false)}},
-		"a warning afterwards":            {NoSession, false, []change{late, unknown, returns(0, 7, false)}},
-		"a warning, and a deaf device":    {Lost, false, []change{late, unknown, loseB, returns(1, 7, true)}},
-		"a warning, and another order":    {Reordered, false, []change{late, unknown, swap}},
+		"unknown subscriptions":           {NoSession, excused, []change{unknown, returns(1, 7, false)}},
+		"a warning afterwards":            {NoSession, false, []change{unknown, returns(0, 7, false)}},
+		"a warning, and a deaf device":    {Lost, false, []change{unknown, loseB, returns(1, 7, true)}},
+		"a warning, and another order":    {Reordered, false, []change{unknown, swap}},
 		"an outdated value":               {WrongRetained, false, []change{finds(meter, "old")}},
 		"the new one was refused":         {WrongRetained, excused, []change{finds(meter, "old"), refuses("new")}},
 		"and the old one is gone":         {WrongRetained, false, []change{finds(meter), refuses("new")}},
@@ -167,9 +166,9 @@ func TestCompare(t *testing.T) {
 		"and outlives its deletion":       {WrongRetained, excused, []change{blind, unread, finds(inspector, "old"), deletes}},
 		"and is hidden from applications": {WrongRetained, false, []change{blind, unread, finds(inspector)}},
 		"an application's order":          {Reordered, false, []change{swapUp, returns(1, 7, true)}},
-		"with an alarm":                   {Reordered, excused, []change{swapUp, returns(1, 7, true), tells(Alarm, 1, `application_order: "billing"`)}},
-		"for a device that stayed":        {Reordered, false, []change{swapUp, tells(Alarm, 1, `application_order: "billing"`)}},
-		"with another alarm":              {Reordered, false, []change{swapUp, returns(1, 7, true), tells(Alarm, 1, `application_leg: "billing"`)}},
+		"with an alarm":                   {Reordered, excused, []change{swapUp, returns(1, 7, true), alarms(`application_order: "billing"`)}},
+		"for a device that stayed":        {Reordered, false, []change{swapUp, alarms(`application_order: "billing"`)}},
+		"with another alarm":              {Reordered, false, []change{swapUp, returns(1, 7, true), alarms(`application_leg: "billing"`)}},
 	} {
 		h, turnout := History{Clients: []Client{{ID: meter}, {ID: billing, Application: true}}}, newPerfectRecord()
 		for _, change := range tc.changes {

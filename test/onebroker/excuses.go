@@ -41,14 +41,24 @@ var excuses = []struct {
 		evidence.wasHeldByEmptiedBroker,
 	},
 	{
-		"a dry run warns of unknown subscriptions",
-		"Session Present 0 once for each device, and the messages until it subscribes again",
-		evidence.hadUnknownSubscriptions,
+		"a finding counts devices whose session, subscriptions or connection stay behind",
+		"for those devices: Session Present 0 once, and their messages and retained values until they subscribe again",
+		evidence.wasLeftAtBroker,
 	},
 	{
-		"a move reports retained messages that it may not read",
-		"what devices find retained. Applications find older values too, but never miss the current one",
+		"a finding says that the channel fails",
+		"what devices find retained after they changed brokers. Applications find older values too, but never miss the current one",
 		evidence.wasLeftBehind,
+	},
+	{
+		"a finding counts devices that miss group topics",
+		"later messages to a group, for those devices",
+		evidence.missedGroupMessage,
+	},
+	{
+		"a finding names an application",
+		"the messages that wait for it at that broker, that come there until it returns, or that come from devices out of its reach",
+		evidence.wasMissedByApplication,
 	},
 	{
 		"the alarm `application_order` names the application",
@@ -64,10 +74,11 @@ type evidence struct {
 	record  *Record
 	client  Client
 	sent    *Sent // nil unless it is about one message
+	claims  claims
 }
 
-func findExcuse(h *History, turnout *Record, d *Difference) string {
-	e := evidence{d, h, turnout, h.findClient(d.Client), turnout.Sent[d.Payload]}
+func findExcuse(h *History, turnout *Record, d *Difference, claimed claims) string {
+	e := evidence{d, h, turnout, h.findClient(d.Client), turnout.Sent[d.Payload], claimed}
 	if h.Heeds && d.Kind == Lost && e.sent.Acknowledged {
 		return ""
 	}
@@ -90,16 +101,6 @@ func (e evidence) hasOutage(meets func(*Outage) bool) bool {
 
 func (e evidence) hadFaultIn(first, last int) bool {
 	return e.hasOutage(func(o *Outage) bool { return first <= o.Round && o.Round <= last })
-}
-
-// findNotice returns the earliest notice that has all words, or nil.
-func (e evidence) findNotice(source Source, words ...string) *Notice {
-	for _, n := range e.record.Notices {
-		if n.Source == source && !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(n.Text, w) }) {
-			return &n
-		}
-	}
-	return nil
 }
 
 // findConnection returns a client's first connection that meets a condition, or nil.
@@ -234,22 +235,27 @@ func (e evidence) hasStayedAwaySinceEmptying(device string, o *Outage) bool {
 }
 
 func (e evidence) hadUnknownSubscriptions() bool {
-	warning := e.findNotice(DryRun, "subscriptions_unknown")
-	if warning == nil || !e.history.LateCarrying || e.history.Stated || e.client.Application {
-		return false
-	}
-	told := e.findConnection(e.Client, func(c *Connection) bool {
-		return c.Round >= warning.Round && c.Accepted && c.MustResume && !c.Present
-	})
-	if told == nil || e.Kind != Lost {
-		return e.Kind == NoSession && e.connection == told
-	}
-	back := e.findConnection(e.Client, func(c *Connection) bool { return !c.Ready.Before(told.Began) })
-	return e.sent.Round >= warning.Round && (back == nil || e.sent.At.Before(back.Ready))
+	return !e.client.Application && e.hasWarning(func(w *Warning) bool {
+		told := e.findConnection(e.Client, func(c *Connection) bool {
+			return c.Round >= w.Round && c.Accepted && c.MustResume && !c.Present
+		})
+		if told == nil || e.Kind != Lost {
+			return e.Kind == NoSession && e.connection == told && e.countsDevice(w, e.Client)
+		}
+		back := e.findConnection(e.Client, func(c *Connection) bool { return !c.Ready.Before(told.Began) })
+		return e.sent.Round >= w.Round && (back == nil || e.sent.At.Before(back.Ready)) && e.countsDevice(w, e.Client)
+	}, "subscriptions_unknown")
 }
 
 func (e evidence) wasLeftBehind() bool {
-	if e.Kind != WrongRetained || !e.history.BlindChannel || e.findNotice(MoveReport, "retained") == nil {
+	brokers := 0
+	for _, clients := range e.record.Seen {
+		if slices.Contains(clients, findOwner(e.Topic)) {
+			brokers++
+		}
+	}
+	if e.Kind != WrongRetained || !e.history.BlindChannel || brokers < 2 ||
+		!e.hasWarning(func(*Warning) bool { return true }, "channel_fails", "channel_untested") {
 		return false
 	}
 	for payload, s := range e.record.listWrites(e.Topic) {
@@ -262,6 +268,9 @@ func (e evidence) wasLeftBehind() bool {
 }
 
 func (e evidence) hasOrderAlarm() bool {
-	return e.Kind == Reordered && e.client.Application && e.findNotice(Alarm, "application_order", `"`+e.Client+`"`) != nil &&
+	namesIt := func(alarm string) bool {
+		return strings.HasPrefix(alarm, "application_order") && strings.Contains(alarm, `"`+e.Client+`"`)
+	}
+	return e.Kind == Reordered && e.client.Application && slices.ContainsFunc(e.record.Alarms, namesIt) &&
 		slices.ContainsFunc(e.record.Connections[e.sent.From], func(c *Connection) bool { return c.Began.After(e.sent.At) })
 }

@@ -24,7 +24,7 @@ var faultTimes = map[Action]time.Duration{
 // playFault returns when the fault is over. A killed gateway stays down until the round ends.
 func (o *operator) playFault(ctx context.Context, step Step) (err error) {
 	g, b := o.gateways[step.Who], o.brokers[step.Who]
-	if g == nil && b == nil {
+	if _, gone := o.stopped.Load(step.Who); g == nil && b == nil || gone {
 		return nil
 	}
 	outage := &Outage{Step: step, Began: time.Now()}

@@ -15,12 +15,14 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 
+	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/test/harness"
 )
 
-// PortCount is how many ports a play needs: five for each gateway, and five for the brokers.
-const PortCount = 20
+// PortCount is how many ports a play needs: six for each gateway, and five for the brokers.
+const PortCount = 23
 
 // oneProcessor keeps idle threads from spinning, which would cost more than all the work of a play.
 const oneProcessor = "GOMAXPROCS=1"
@@ -37,7 +39,7 @@ type fleet struct {
 
 // gateway is one process after another: upgrades and restarts replace it.
 type gateway struct {
-	devices, applications, api, peer, gossip string // addresses
+	devices, applications, narrow, api, peer, gossip string // addresses
 
 	mu    sync.Mutex
 	group int // of its processes; 0 while it is killed
@@ -85,7 +87,9 @@ func (f *fleet) configureGateways() (err error) {
 	address := func() string { return fmt.Sprint("127.0.0.1:", f.takePort()) }
 	var join []string
 	for _, name := range gatewayNames {
-		f.gateways[name] = &gateway{devices: address(), applications: address(), api: address(), peer: address(), gossip: address()}
+		f.gateways[name] = &gateway{
+			devices: address(), applications: address(), narrow: address(), api: address(), peer: address(), gossip: address(),
+		}
 		join = append(join, `"`+f.gateways[name].gossip+`"`)
 	}
 	if f.history.has(CutGateway) {
@@ -107,11 +111,12 @@ log: {level: %s}
 listeners:
   - {name: mqtt, address: %q}
   - {name: apps, address: %q, role: application, clusters: ["*"], users: [application]}
+  - {name: narrow, address: %q, role: application, clusters: [%s], users: [application]}
 api: {address: %q}
 peer: {address: %q, advertise: %q, gossip_address: %q, join: [%s], expect: 3}
 upstream: {allow: ["127.0.0.0/8"]}
 `, name, filepath.Join(f.Dir, name), map[bool]string{false: "info", true: "debug"}[f.Verbose],
-			g.devices, g.applications, g.api, g.peer, advertise, g.gossip, strings.Join(join, ", "))
+			g.devices, g.applications, g.narrow, clusters[0], g.api, g.peer, advertise, g.gossip, strings.Join(join, ", "))
 	}
 	return writeFiles(f.Dir, files)
 }
@@ -130,7 +135,7 @@ func (f *fleet) identifyCaller(to string, first []byte) (string, bool) {
 func (f *fleet) addClusters(ctx context.Context) error {
 	var lines []string
 	for _, cluster := range clusters {
-		line := fmt.Sprintf("cluster add %s --carry-sessions=%t", cluster, !f.history.LateCarrying)
+		line := fmt.Sprintf("cluster add %s --carry-sessions=%t", cluster, !f.history.LateCarrying && f.history.Uncarried != cluster)
 		if e, ok := f.brokers[cluster[:1]+"1"].(*emqx); ok {
 			node, err := e.findNodeName(ctx)
 			if err != nil {
@@ -231,7 +236,7 @@ func (g *gateway) signal(s syscall.Signal) {
 func (g *gateway) kill() {
 	g.signal(syscall.SIGKILL)
 	_ = harness.Eventually(context.Background(), "free ports", func() (bool, string) { // or the next start says so
-		return !slices.ContainsFunc([]string{g.devices, g.applications, g.api, g.peer, g.gossip}, func(address string) bool {
+		return !slices.ContainsFunc([]string{g.devices, g.applications, g.narrow, g.api, g.peer, g.gossip}, func(address string) bool {
 			listener, err := net.Listen("tcp", address)
 			return err != nil || listener.Close() != nil
 		}), ""
@@ -257,9 +262,12 @@ func (f *fleet) close() {
 }
 
 // findDoor is a load balancer without health checks.
-func (f *fleet) findDoor(application bool) (address, gateway string) {
+func (f *fleet) findDoor(c Client) (address, gateway string) {
 	name := gatewayNames[rand.IntN(len(gatewayNames))]
-	if application {
+	if c.Narrow {
+		return f.gateways[name].narrow, name
+	}
+	if c.Application {
 		return f.gateways[name].applications, name
 	}
 	return f.gateways[name].devices, name
@@ -276,6 +284,22 @@ func (f *fleet) run(ctx context.Context, gateway, line string, more ...string) (
 		err = fmt.Errorf("turnout %s: %w: %s", line, err, strings.TrimSpace(warnings.String()))
 	}
 	return out.String(), warnings.String(), err
+}
+
+// call gives a function a client of one gateway's admin API. It reads what any gateway has acknowledged.
+func (f *fleet) call(gateway string, use func(*client.Client) error) error {
+	api, err := client.New(client.Options{URL: "http://" + f.gateways[gateway].api, Consistent: true})
+	if err != nil {
+		return err
+	}
+	defer api.Close() // another play gets the port
+	// On a loaded machine, gateways can be without a leader for a moment. Nothing is written then.
+	for tries := 1; ; tries++ {
+		if err = use(api); !hasCode(err, client.CodeNoLeader) || tries == 3 {
+			return err
+		}
+		time.Sleep(time.Second)
+	}
 }
 
 func (f *fleet) get(ctx context.Context, gateway, path string, answer any) error {

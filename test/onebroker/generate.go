@@ -11,13 +11,12 @@ type Group string
 
 // The groups. docs/reference/one-broker.md lists their steps.
 const (
-	RiskyChanges Group = "risky-changes"
 	Backends     Group = "backends"
 	SharedTopics Group = "shared-topics"
 )
 
 // Groups are all groups.
-var Groups = []Group{RiskyChanges, Backends, SharedTopics}
+var Groups = []Group{Backends, SharedTopics}
 
 // Profile says which histories the seeds stand for.
 type Profile struct {
@@ -31,6 +30,7 @@ const deviceCount = 8
 // Generate returns the history of a seed. Each seed leaves out some features, so that one fault does not hide all others.
 func Generate(seed uint64, p Profile) History {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), profile: p, asleep: map[string]bool{}, uses: map[Action]bool{}}
+	g.risky = isRisky(seed)
 	g.chooseFeatures()
 	g.addApplications()
 	g.addDevices()
@@ -43,6 +43,7 @@ func Generate(seed uint64, p Profile) History {
 type generator struct {
 	*rand.Rand
 	History
+	risks
 	profile Profile
 	uses    map[Action]bool
 	changes []Action // what the operator may do
@@ -87,17 +88,15 @@ func (g *generator) chooseFeatures() {
 	if !g.profile.EMQX {
 		g.changes = append(g.changes, g.pickSome(2, Drain, AddNode)...)
 	}
-	if g.wants(RiskyChanges) && !g.profile.EMQX {
-		g.changes = append(g.changes, Remove, Prune)
-	}
 	if !g.chance(4) {
 		g.faults = g.pickSome(3, slices.Concat(gatewayFaults, brokerFaults)...)
 	}
-	// Only a move has a dry run and a report that tell what stays behind.
-	unwarned := (g.BlindChannel || g.LateCarrying && !g.Stated) && !g.wants(RiskyChanges)
-	if unwarned {
-		g.changes = []Action{Move, Move, Revert}
+	// No dry run tells what stays behind when devices leave a broker that is down.
+	if g.BlindChannel || g.LateCarrying && !g.Stated {
 		g.faults = append(g.pickSome(3, gatewayFaults...), FreezeBroker)
+	}
+	if g.risky {
+		g.chooseRisks()
 	}
 	g.faults = slices.DeleteFunc(g.faults, func(do Action) bool {
 		return do == EmptyBroker && g.Heeds || g.profile.EMQX && (do == RestartBroker || do == StopBroker)
@@ -124,9 +123,10 @@ func (g *generator) addApplications() {
 	if g.wants(Backends) {
 		billing.Filters = append(billing.Filters, serviceTopic)
 	}
+	billing.Narrow = g.narrow
 	g.Clients = []Client{{ID: sender, Application: true, Version: 5}, billing}
-	if shared := "$share/" + pool + "/" + deviceTopic("+", "up"); g.mayShare && g.chance(2) {
-		g.Clients = append(g.Clients, newApplication("worker-1", shared), newApplication("worker-2", shared))
+	if shared := "$share/" + pool + "/" + deviceTopic("+", "up"); g.plans(Dismiss) || g.mayShare && g.chance(2) {
+		g.Clients = append(g.Clients, newApplication("worker-1", shared), newApplication(lastWorker, shared))
 	}
 }
 
@@ -163,12 +163,24 @@ func (g *generator) addDevices() {
 func (g *generator) planRound() []Step {
 	steps := g.planFault()
 	wasAway := g.isAnApplicationAway()
-	for _, c := range g.Clients[1:] {
-		steps = append(steps, g.planConnection(c, len(steps) > 0 && !slices.Contains(connectionSteps, steps[0].Do))...)
+	due := g.takePlotStep()
+	if due == Retire && len(steps) > 0 && slices.Contains(brokerFaults, steps[0].Do) { // the fault would start it again
+		steps = nil
 	}
-	if len(steps) > 0 && steps[0].Do == StopBroker && steps[0].Who[0] == clusters[g.home][0] && g.revertible {
+	presence := g.planPresence(due)
+	for _, c := range g.Clients[1:] {
+		if awake, matters := presence[c.ID]; matters {
+			steps = append(steps, g.planState(c, awake)...)
+		} else {
+			steps = append(steps, g.planConnection(c, len(steps) > 0 && !slices.Contains(connectionSteps, steps[0].Do))...)
+		}
+	}
+	switch {
+	case due != "":
+		steps = append(steps, g.planChange(due, false))
+	case len(steps) > 0 && steps[0].Do == StopBroker && steps[0].Who[0] == clusters[g.home][0] && g.revertible:
 		steps = append(steps, g.planChange(Revert, false)) // what operators do when the new broker fails
-	} else {
+	default:
 		steps = append(steps, g.planChange(pick(g.Rand, g.changes...), wasAway || g.isAnApplicationAway()))
 	}
 	for i := range steps {
@@ -211,11 +223,11 @@ func listNodes(emqx bool) []string {
 }
 
 func (g *generator) planChange(do Action, applicationAway bool) Step {
-	step, risky := Step{Do: do}, g.wants(RiskyChanges)
+	step := Step{Do: do}
 	switch {
 	case step.Do == AddNode && g.added:
 		step.Do = Rebalance
-	case step.Do == AddNode && applicationAway && !risky, step.Do == Revert && !g.revertible:
+	case step.Do == AddNode && applicationAway && !g.risky, step.Do == Revert && !g.revertible:
 		step.Do = Move
 	case step.Do == Backup && g.restorable:
 		step.Do = Restore
@@ -228,15 +240,27 @@ func (g *generator) planChange(do Action, applicationAway bool) Step {
 		}
 	case Assign, Rule, Apply:
 		step.Who, step.What = pick(g.Rand, g.devices...).ID, clusters[1-g.home]
-	case Drain, Remove, Prune:
+	case Drain:
+		if step.Who = pick(g.Rand, "w1", "w2"); g.removed != "" { // the last node has nowhere to send its devices
+			step = Step{Do: Reapply}
+		}
+	case Remove, Prune, Retire:
 		step.Who = pick(g.Rand, "w1", "w2")
+		g.removed = step.Who
+	case Evacuate:
+		step.What, g.evacuated = clusters[g.home], true
+	case Confine:
+		step.What = clusters[pick(g.Rand, g.home, g.home, 1-g.home)]
+	case Dismiss:
+		step.Who = lastWorker
 	case AddNode:
-		g.added, g.restorable = true, g.restorable && risky
+		g.added, g.restorable = true, g.restorable && g.risky
 	case Backup:
 		g.restorable = true
 	case Upgrade:
 		step.Who = pick(g.Rand, gatewayNames...)
 	}
+	step.Late = g.isLate(step.Do)
 	return step
 }
 

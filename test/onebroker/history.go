@@ -15,12 +15,13 @@ import (
 
 // History is everything that happens in one run. Its JSON replays it.
 type History struct {
-	Heeds        bool     `json:"heeds,omitempty"`         // the operator skips a step whose dry run warns of a loss
+	Heeds        bool     `json:"heeds,omitempty"`         // the operator takes no step whose dry run finds a risk
 	AccessRules  bool     `json:"access_rules,omitempty"`  // brokers confine each device to its own topics and its groups
 	BlindChannel bool     `json:"blind_channel,omitempty"` // the gateways' own user may not read the devices' topics
 	Broadcast    bool     `json:"broadcast,omitempty"`     // all lasting sessions of devices get a steady stream
 	LateCarrying bool     `json:"late_carrying,omitempty"` // the devices connect before carrying is turned on
 	Stated       bool     `json:"stated,omitempty"`        // the operator then states their subscriptions
+	Uncarried    string   `json:"uncarried,omitempty"`     // a cluster that does not carry sessions
 	Clients      []Client `json:"clients"`
 	Rounds       [][]Step `json:"rounds"`
 }
@@ -29,7 +30,8 @@ type History struct {
 type Client struct {
 	ID          string   `json:"id"`
 	Application bool     `json:"application,omitempty"`
-	Version     byte     `json:"version"` // 4 is MQTT 3.1.1
+	Narrow      bool     `json:"narrow,omitempty"` // its listener lists only the first cluster
+	Version     byte     `json:"version"`          // 4 is MQTT 3.1.1
 	Session     Lifetime `json:"session,omitempty"`
 	Subscribes  When     `json:"subscribes,omitempty"`
 	Filters     []string `json:"filters,omitempty"`
@@ -87,9 +89,23 @@ const (
 	Rebalance Action = "rebalance"
 	Remove    Action = "remove node" // after a drain
 	Prune     Action = "prune node"  // by a fleet file that lacks it
+	Retire    Action = "retire node" // drain it, stop its broker for good, and remove it
+	Evacuate  Action = "evacuate"    // move all devices out of the cluster in What, and remove it
+	Confine   Action = "confine"     // messages to groups go only to the cluster in What
+	Dismiss   Action = "dismiss"     // remove the application in Who. At the plain broker, it goes on taking its share
+	Reapply   Action = "reapply"     // the fleet file as it was exported
+	Reload    Action = "reload"      // a backup, and its restore at once
 	Backup    Action = "backup"
 	Restore   Action = "restore"
 	Upgrade   Action = "upgrade"
+)
+
+// Parts of the operator's steps. No history names them.
+const (
+	remedy        Action = "apply a remedy"
+	undrain       Action = "undrain"
+	removeStopped Action = "remove a stopped node"
+	harmlessCheck Action = "find nothing in a harmless change"
 )
 
 // Faults. They happen only on Turnout's side.
@@ -108,9 +124,12 @@ const (
 var (
 	connectionSteps = []Action{Wake, Sleep, Die, Nap, GiveUp, Ask}
 	publishSteps    = []Action{Publish, PublishQoS0, PublishExpiring, Retain, Delete}
-	operatorSteps   = []Action{Move, Revert, Assign, Rule, Apply, Drain, AddNode, Rebalance, Remove, Prune, Backup, Restore, Upgrade}
-	gatewayFaults   = []Action{KillGateway, FreezeGateway, StallGateway, CutGateway}
-	brokerFaults    = []Action{FreezeBroker, RestartBroker, StopBroker, EmptyBroker}
+	removals        = []Action{Remove, Prune, Retire, Evacuate, Restore} // they can take a broker out of the tables
+	operatorSteps   = append([]Action{
+		Move, Revert, Assign, Rule, Apply, Drain, AddNode, Rebalance, Confine, Dismiss, Reapply, Reload, Backup, Upgrade,
+	}, removals...)
+	gatewayFaults = []Action{KillGateway, FreezeGateway, StallGateway, CutGateway}
+	brokerFaults  = []Action{FreezeBroker, RestartBroker, StopBroker, EmptyBroker}
 )
 
 // Step is one thing that somebody does in a round. A step that makes no sense at its place does nothing.
@@ -119,6 +138,7 @@ type Step struct {
 	Who   string `json:"who,omitempty"` // a client, gateway or broker node
 	What  string `json:"what,omitempty"`
 	After int    `json:"after,omitempty"` // milliseconds into the round
+	Late  bool   `json:"late,omitempty"`  // the operator waits until the clients have connected or left
 }
 
 // The fleet of every history. New devices go to the first cluster. The first letter of a node names its cluster.
@@ -128,15 +148,22 @@ var (
 )
 
 const (
-	spareNode = "w3"      // AddNode adds it
-	sender    = "backend" // the application that publishes; it never sleeps
-	pool      = "pool"    // the $share group
-	inspector = "inspector"
+	spareNode  = "w3"      // AddNode adds it
+	sender     = "backend" // the application that publishes; it never sleeps
+	pool       = "pool"    // the $share group
+	inspector  = "inspector"
+	lastWorker = "worker-2"
 
 	groupTopic     = "groups/all"
 	broadcastTopic = "groups/time"
 	serviceTopic   = "services/jobs"
 )
+
+func findCluster(node string) string {
+	return clusters[slices.IndexFunc(clusters, func(cluster string) bool { return cluster[0] == node[0] })]
+}
+
+func findOtherCluster(cluster string) string { return clusters[1-slices.Index(clusters, cluster)] }
 
 func deviceTopic(device, leaf string) string { return "devices/" + device + "/" + leaf }
 

@@ -1,11 +1,10 @@
 package onebroker
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -15,12 +14,22 @@ import (
 	"github.com/turnout-mqtt/turnout/test/harness"
 )
 
-// operator takes the steps that only Turnout's side has, with the command line, and notes what Turnout tells it.
+// operator takes the steps that only Turnout's side has, and notes what Turnout tells it. heeding.go decides whether it
+// makes a change, and changes.go has the requests.
 type operator struct {
 	*fleet
 	side *side
 
+	// A round has one change, and only that one uses these.
+	backup    []byte
+	drained   string // a node, until the round ends
+	confined  bool   // messages to groups go to one cluster
+	uncarried string // the cluster that does not carry sessions yet
+
+	stopped sync.Map // the nodes whose brokers are gone for good
+
 	// These hold for one round.
+	round   []Step
 	through string          // a gateway that no step concerns
 	asleep  map[string]bool // clients that stay away
 }
@@ -28,9 +37,10 @@ type operator struct {
 func (o *operator) beginRound(round []Step) {
 	isConcerned := func(name string) bool { return slices.ContainsFunc(round, func(s Step) bool { return s.Who == name }) }
 	o.through = gatewayNames[max(0, slices.IndexFunc(gatewayNames, func(name string) bool { return !isConcerned(name) }))]
-	o.asleep = map[string]bool{}
+	o.round, o.asleep = round, map[string]bool{}
 	for id, p := range o.side.clients {
-		o.asleep[id] = !p.isAwake() && !slices.ContainsFunc(selectSteps(round, connectionSteps...), func(s Step) bool { return s.Who == id })
+		o.asleep[id] = p.dismissed ||
+			!p.isAwake() && !slices.ContainsFunc(selectSteps(round, connectionSteps...), func(s Step) bool { return s.Who == id })
 	}
 }
 
@@ -56,46 +66,63 @@ func (o *operator) turnCarryingOn(ctx context.Context) error {
 
 // playStep carries out a step. Turnout may refuse it. An error means that the play cannot go on.
 func (o *operator) playStep(ctx context.Context, step Step) error {
-	west, backup := clusters[0], filepath.Join(o.Dir, "backup")
-	switch step.Do {
-	case Move:
-		o.runUnlessWarned(ctx, "move start --from "+clusters[1-slices.Index(clusters, step.What)]+" --to "+step.What)
-	case Revert:
-		var moves struct{ Items []struct{ ID int } }
-		if o.get(ctx, o.through, "/v1/moves", &moves) == nil && len(moves.Items) > 0 {
-			o.runLogged(ctx, fmt.Sprint("move revert ", moves.Items[0].ID))
-		}
-	case Assign:
-		o.runLogged(ctx, "device assign "+step.Who+" "+step.What+" --close disconnect")
-	case Rule:
-		if _, _, err := o.run(ctx, o.through, "rule set "+step.Who+" --cluster "+step.What); err != nil {
-			o.runLogged(ctx, "rule add "+step.Who+" --client-id "+step.Who+" --cluster "+step.What)
-		}
-	case Apply, Prune:
-		return o.applyFile(ctx, step)
-	case Drain:
-		o.runLogged(ctx, "cluster node drain "+west+" "+step.Who+" --close disconnect")
-	case AddNode:
-		return o.addNode(ctx)
-	case Rebalance:
-		o.runUnlessWarned(ctx, "cluster rebalance "+west)
-	case Remove:
-		if o.runLogged(ctx, "cluster node drain "+west+" "+step.Who+" --close disconnect --follow") {
-			o.runLogged(ctx, "cluster set "+west+" --remove-node "+step.Who)
-		}
-	case Backup:
-		o.runLogged(ctx, "snapshot save "+backup+" --consistent")
-	case Restore:
-		o.restore(ctx, backup)
-	case Upgrade:
-		o.runLogged(ctx, "gateway upgrade "+step.Who)
-	case Impersonate:
+	switch {
+	case step.Do == Impersonate:
 		o.impersonate(ctx, step.Who)
-	default:
+		return nil
+	case !slices.Contains(operatorSteps, step.Do):
 		return o.playFault(ctx, step)
 	}
-	return nil
+	outcome, err := o.playChange(ctx, step)
+	o.Count(step.Do, outcome)
+	return err
 }
+
+func (o *operator) playChange(ctx context.Context, step Step) (Outcome, error) {
+	var r request
+	switch step.Do {
+	case Move:
+		r = startMove(client.MoveSpec{From: findOtherCluster(step.What), To: step.What})
+	case Revert:
+		r = changeLastMove("revert")
+	case Rebalance:
+		r = startMove(client.MoveSpec{Kind: "rebalance", From: clusters[0], To: clusters[0]})
+	case Assign:
+		r = assignDevice(step.Who, step.What)
+	case Rule:
+		r = putRule(newRule(step.Who, step.What))
+	case Apply:
+		r = applyFleet(func(f *client.Fleet) { f.Rules = []client.Rule{newRule(step.Who, step.What)} })
+	case Prune:
+		r = applyFleet(func(f *client.Fleet) { delete(f.Clusters[clusters[0]].Addresses, step.Who) })
+	case Reapply:
+		r = applyFleet(func(*client.Fleet) {})
+	case Restore:
+		r = o.restoreBackup(o.backup)
+	case Reload:
+		r = o.restoreBackup(o.saveBackup(ctx))
+	case Confine:
+		outcome := o.take(ctx, step, setOtherTopics(client.OtherTopics{Policy: "cluster", Cluster: step.What}))
+		o.confined = outcome.isTaken()
+		return outcome, nil
+	case Drain, Remove, Retire:
+		return o.emptyNode(ctx, step), nil
+	case Evacuate:
+		return o.evacuate(ctx, step), nil
+	case AddNode:
+		return o.addNode(ctx, step)
+	case Dismiss:
+		return o.dismiss(ctx, step)
+	case Backup:
+		o.backup = o.saveBackup(ctx)
+		return judgeSuccess(o.backup != nil), nil
+	case Upgrade:
+		return judgeSuccess(o.runLogged(ctx, "gateway upgrade "+step.Who)), nil
+	}
+	return o.take(ctx, step, r), nil
+}
+
+func judgeSuccess(ok bool) Outcome { return map[bool]Outcome{true: Done, false: Refused}[ok] }
 
 func (o *operator) runLogged(ctx context.Context, line string) (ok bool) {
 	_, _, err := o.run(ctx, o.through, line)
@@ -105,71 +132,94 @@ func (o *operator) runLogged(ctx context.Context, line string) (ok bool) {
 	return err == nil
 }
 
-// runUnlessWarned makes a dry run first.
-func (o *operator) runUnlessWarned(ctx context.Context, line string) {
-	stdout, stderr, err := o.run(ctx, o.through, line+" --dry-run -o json")
-	for tries := 0; strings.Contains(stderr, "in_use") && tries < 5; tries++ { // the previous move is about to end
-		pause(ctx, time.Second)
-		stdout, stderr, err = o.run(ctx, o.through, line+" --dry-run -o json")
+// saveBackup returns nil if Turnout refuses.
+func (o *operator) saveBackup(ctx context.Context) []byte {
+	var backup bytes.Buffer
+	if err := o.call(o.through, func(api *client.Client) error { return api.SaveSnapshot(ctx, &backup) }); err != nil {
+		o.Logf("backup was refused: %v", err)
+		return nil
 	}
-	var answer struct{ Assessment *client.Assessment }
-	if err != nil || json.Unmarshal([]byte(stdout), &answer) != nil || answer.Assessment == nil {
-		o.Logf("refused: %v: %s", err, stdout)
-		return
-	}
-	for _, f := range answer.Assessment.Findings {
-		if f.Severity != client.SeverityWarning && f.Kind != "gateways_silent" && f.Kind != "channel_untested" {
-			if o.Logf("warned: %s: %s", f.Kind, f.Message); o.history.Heeds {
-				return
-			}
-			o.noteNotice(DryRun, f.Kind)
-		}
-	}
-	o.runLogged(ctx, line)
+	return backup.Bytes()
 }
 
-func (o *operator) noteNotice(source Source, text string) {
-	o.side.note(func(r *Record, round int) {
-		if n := (Notice{source, round, text}); !slices.Contains(r.Notices, n) {
-			r.Notices = append(r.Notices, n)
+// follow waits for a while until the devices of a move or a drain have left, as --follow does.
+func (o *operator) follow(ctx context.Context, step Step) {
+	hasEnded := func(api *client.Client) bool {
+		switch step.Do {
+		case Move, Revert, Rebalance:
+			moves, err := api.Moves(ctx)
+			return err == nil && (len(moves.Items) == 0 || !slices.Contains([]string{"waiting", "running", "reverting"}, moves.Items[0].State))
+		case Drain:
+			check, err := api.CheckStop(ctx, clusters[0], step.Who)
+			return err == nil && !hasKind(check.Findings, "devices_connected")
 		}
+		return true
+	}
+	_ = o.call(o.through, func(api *client.Client) error {
+		for end := time.Now().Add(patience / 3); ctx.Err() == nil && !hasEnded(api) && time.Now().Before(end); {
+			pause(ctx, dryRunPause)
+		}
+		return nil
 	})
 }
 
-// applyFile exports the fleet file, edits it and applies it.
-func (o *operator) applyFile(ctx context.Context, step Step) error {
-	var file struct {
-		Clusters map[string]map[string]any `json:"clusters"`
-		Rules    []any                     `json:"rules,omitzero"`
+// emptyNode drains a node, and then removes it or stops its broker if the step says so.
+func (o *operator) emptyNode(ctx context.Context, step Step) Outcome {
+	drain := Step{Do: Drain, Who: step.Who, Late: step.Late}
+	outcome := o.take(ctx, drain, setDraining(step.Who, true))
+	if outcome.isTaken() {
+		o.drained = step.Who
 	}
-	if err := o.get(ctx, o.through, "/v1/fleet:export", &file); err != nil {
-		o.Logf("refused: %v", err)
-		return nil
+	if step.Do == Drain || !outcome.isTaken() || o.brokers[step.Who] == nil {
+		return outcome
 	}
-	if addresses, ok := file.Clusters[clusters[0]]["addresses"].(map[string]any); step.Do == Apply {
-		file.Rules = []any{map[string]any{"name": step.Who, "match": map[string]any{"client_id": step.Who}, "cluster": step.What}}
-	} else if ok {
-		delete(addresses, step.Who)
+	o.follow(ctx, drain)
+	last := removeNode(step.Who)
+	if step.Do == Retire {
+		last = o.stopForGood(step.Who)
 	}
-	text, _ := json.Marshal(file)
-	path := filepath.Join(o.Dir, "fleet.json")
-	if err := os.WriteFile(path, text, 0o600); err != nil {
-		return err
+	if outcome = o.take(ctx, step, last); !outcome.isTaken() {
+		return outcome
 	}
-	o.runUnlessWarned(ctx, "apply --prune -f "+path)
-	return nil
+	if o.drained = ""; step.Do == Retire {
+		o.noteRetirement(step, outcome)
+		o.Count(removeStopped, o.take(ctx, Step{Do: removeStopped, Who: step.Who}, removeNode(step.Who)))
+	}
+	return outcome
+}
+
+// noteRetirement counts the stop of a broker as a fault, unless Turnout has called it safe.
+func (o *operator) noteRetirement(step Step, outcome Outcome) {
+	if outcome == Risked {
+		o.side.note(func(r *Record, round int) {
+			r.Outages = append(r.Outages, &Outage{Step: step, Round: round, Began: time.Now(), Ended: time.Now()})
+		})
+	}
+}
+
+// evacuate takes a cluster out of service as the manual says.
+func (o *operator) evacuate(ctx context.Context, step Step) Outcome {
+	move := Step{Do: Move, What: findOtherCluster(step.What), Late: step.Late}
+	for _, r := range []request{setPolicy(move.What), startMove(client.MoveSpec{From: step.What, To: move.What})} {
+		if outcome := o.take(ctx, move, r); outcome == Skipped || outcome == Refused {
+			return outcome
+		}
+	}
+	o.follow(ctx, move)
+	return o.take(ctx, step, removeCluster(step.What))
 }
 
 // addNode waits until the connected applications have reached the new node, as their status would show.
-func (o *operator) addNode(ctx context.Context) error {
+func (o *operator) addNode(ctx context.Context, step Step) (Outcome, error) {
 	b := o.brokers[spareNode]
-	if b == nil || !o.runLogged(ctx, "cluster set "+clusters[0]+" --node "+spareNode+"="+b.address()) {
-		return nil
+	if b == nil {
+		return Idle, nil
 	}
-	return harness.Eventually(ctx, "applications at the new node", func() (bool, string) {
+	outcome := o.take(ctx, step, editCluster(clusters[0], func(spec *client.ClusterSpec) { spec.Addresses[spareNode] = b.address() }))
+	return outcome, harness.Eventually(ctx, "applications at the new node", func() (bool, string) {
 		seen := b.listClients(ctx)
 		for _, c := range o.history.Clients {
-			if c.Application && o.side.clients[c.ID].conn.Load() != nil && !slices.Contains(seen, c.ID) {
+			if outcome.isTaken() && c.Application && o.side.clients[c.ID].conn.Load() != nil && !slices.Contains(seen, c.ID) {
 				return false, c.ID
 			}
 		}
@@ -177,15 +227,28 @@ func (o *operator) addNode(ctx context.Context) error {
 	})
 }
 
-// restore tries each gateway, because only the leader restores.
-func (o *operator) restore(ctx context.Context, backup string) {
-	var err error
-	for _, name := range gatewayNames {
-		if _, _, err = o.run(ctx, name, "snapshot restore "+backup+" --yes --timeout 5s"); err == nil {
-			return
-		}
+// dismiss removes an application. One that is connected keeps working until Turnout disconnects it.
+func (o *operator) dismiss(ctx context.Context, step Step) (Outcome, error) {
+	p := o.side.clients[step.Who]
+	if p == nil {
+		return Idle, nil
 	}
-	o.Logf("refused: %v", err)
+	var last *conn
+	wasAwake, remove := p.isAwake(), removeApplication(p.ID)
+	outcome := o.take(ctx, step, func(ctx context.Context, api *client.Client, w client.WriteOptions) (*client.Assessment, error) {
+		if !w.DryRun && last == nil {
+			last = p.stopReconnecting()
+		}
+		return remove(ctx, api, w)
+	})
+	if last != nil {
+		_ = last.disconnect(ctx, applicationTimeout) // Turnout has closed it, unless it refused
+		p.endAttempt(Broken)
+	}
+	if p.dismissed = outcome.isTaken(); wasAwake {
+		return outcome, p.wake(ctx)
+	}
+	return outcome, nil
 }
 
 // ask sends a command to a sleeping device, wakes the device, and expects to see its reply.
@@ -217,27 +280,25 @@ func (o *operator) ask(ctx context.Context, device string) error {
 	return err
 }
 
-// readNotices notes the alarms, what moves say about retained messages, and who came to a broker after its outage.
+// readNotices notes the alarms, and who has come to which broker.
 func (o *operator) readNotices(ctx context.Context) {
 	var alarms struct{ Items []struct{ Name, Text string } }
 	_ = o.get(ctx, o.through, "/v1/alarms", &alarms) // what the operator cannot read excuses nothing
-	for _, a := range alarms.Items {
-		o.noteNotice(Alarm, a.Name+": "+a.Text)
-	}
-	var moves struct {
-		Items []struct {
-			Sessions struct {
-				Reasons []struct{ About, Reason string }
+	var wasWarned bool
+	o.side.note(func(r *Record, _ int) {
+		for _, a := range alarms.Items {
+			if text := a.Name + ": " + a.Text; !slices.Contains(r.Alarms, text) {
+				r.Alarms = append(r.Alarms, text)
 			}
 		}
-	}
-	_ = o.get(ctx, o.through, "/v1/moves", &moves)
-	for _, m := range moves.Items {
-		for _, r := range m.Sessions.Reasons {
-			if r.Reason != "copied" {
-				o.noteNotice(MoveReport, r.About+": "+r.Reason)
-			}
+		wasWarned = len(r.Warnings) > 0
+	})
+	if wasWarned {
+		seen := map[string][]string{}
+		for node, b := range o.brokers {
+			seen[node] = slices.Compact(slices.Sorted(slices.Values(b.listClients(ctx))))
 		}
+		o.side.note(func(r *Record, _ int) { r.Seen = seen })
 	}
 	var outages []*Outage
 	o.side.note(func(r *Record, _ int) { outages = r.Outages })
@@ -250,9 +311,10 @@ func (o *operator) readNotices(ctx context.Context) {
 }
 
 // endRound undoes the steps that last for one round.
-func (o *operator) endRound(ctx context.Context, round []Step) error {
-	for _, step := range selectSteps(round, Drain) {
-		o.runLogged(ctx, "cluster node undrain "+clusters[0]+" "+step.Who)
+func (o *operator) endRound(ctx context.Context) error {
+	if o.drained != "" {
+		o.take(ctx, Step{Do: undrain, Who: o.drained}, setDraining(o.drained, false))
+		o.drained = ""
 	}
 	return o.startKilled(ctx)
 }

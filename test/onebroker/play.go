@@ -30,6 +30,7 @@ type Options struct {
 	Ignore  []Kind // differences that do not count
 	Verbose bool   // brokers log every packet, and gateways every event
 	Logf    func(format string, args ...any)
+	Count   func(Action, Outcome) // of each step of the operator
 }
 
 // ErrOverloaded says that a play has failed on a machine that froze programs for a moment, which may be the cause.
@@ -53,8 +54,8 @@ func Play(ctx context.Context, h History, o Options) ([]Difference, error) {
 	f := &fleet{Options: o, history: &h}
 	defer f.close()
 	g := &game{History: &h, grace: o.Grace, ignore: o.Ignore, turnout: newSide(&h, f.findDoor)}
-	g.plain = newSide(&h, func(bool) (string, string) { return f.judge.address(), "" })
-	g.operator = &operator{fleet: f, side: g.turnout}
+	g.plain = newSide(&h, func(Client) (string, string) { return f.judge.address(), "" })
+	g.operator = &operator{fleet: f, side: g.turnout, uncarried: h.Uncarried}
 	var watcher sync.WaitGroup
 	watcher.Go(func() { g.turnout.watchMachine(ctx) })
 	err := f.start(ctx)
@@ -127,8 +128,10 @@ func (g *game) playRound(ctx context.Context, round []Step) error {
 	if err := g.playOnBothSides(ctx, selectSteps(round, Die)); err != nil {
 		return err
 	}
+	connected := make(chan struct{})
 	tasks := []func() error{func() error {
-		if err := g.playOnBothSides(ctx, selectSteps(round, Wake, Sleep, Nap, GiveUp, Ask)); err != nil {
+		err := g.playOnBothSides(ctx, selectSteps(round, Wake, Sleep, Nap, GiveUp, Ask))
+		if close(connected); err != nil {
 			return err
 		}
 		return g.playOnBothSides(ctx, selectSteps(round, publishSteps...))
@@ -136,6 +139,9 @@ func (g *game) playRound(ctx context.Context, round []Step) error {
 	g.operator.beginRound(round)
 	for _, step := range selectSteps(round, slices.Concat(operatorSteps, gatewayFaults, brokerFaults, []Action{Impersonate})...) {
 		tasks = append(tasks, func() error {
+			if step.Late {
+				<-connected
+			}
 			pause(ctx, time.Duration(step.After)*time.Millisecond)
 			return g.operator.playStep(ctx, step)
 		})
@@ -148,7 +154,7 @@ func (g *game) playRound(ctx context.Context, round []Step) error {
 	if err := g.settle(ctx, selectSteps(round, Nap)); err != nil || g.hasFailed() {
 		return err
 	}
-	if err := g.operator.endRound(ctx, round); err != nil {
+	if err := g.operator.endRound(ctx); err != nil {
 		return err
 	}
 	return g.compareRetained(ctx, false)

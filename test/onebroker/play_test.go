@@ -24,8 +24,8 @@ import (
 )
 
 // gateSeeds are fixed, so that a failure of the gate comes from a change and not from chance. They are short, and
-// have moves, naps, a broadcast, retained values, an upgrade, and faults of gateways and brokers.
-const gateSeeds = "61,64,70,71,76,77,79,93"
+// have every step of the operator, naps, a broadcast, retained values, and faults of gateways and brokers.
+const gateSeeds = "20,43,48,70,93,96,125,133,169,195,196"
 
 var (
 	program    = flag.String("program", "../../bin/turnout", "the build that is judged")
@@ -50,12 +50,14 @@ type court struct {
 
 	mu      sync.Mutex
 	excused map[string]int
+	steps   map[bool]map[Action]map[Outcome]int // by whether the operator heeds
 }
 
 func TestOneBroker(t *testing.T) {
 	ctx, stop := signal.NotifyContext(t.Context(), os.Interrupt, syscall.SIGTERM) // gateways would outlive the test
 	defer stop()
 	c := &court{ctx: ctx, ports: make(chan []int, *atOnce), excused: map[string]int{}}
+	c.steps = map[bool]map[Action]map[Outcome]int{false: {}, true: {}}
 	for range *atOnce {
 		ports, err := harness.FreePorts(PortCount)
 		if err != nil {
@@ -77,6 +79,60 @@ func TestOneBroker(t *testing.T) {
 	running.Wait()
 	for _, excuse := range slices.Sorted(maps.Keys(c.excused)) {
 		t.Logf("%6d times %s", c.excused[excuse], excuse)
+	}
+	c.reportSteps(t)
+}
+
+// reportSteps fails if heeding operators have avoided losses by doing little. A few steps prove nothing either way.
+func (c *court) reportSteps(t *testing.T) {
+	done, all := 0, 0
+	for _, heeds := range []bool{false, true} {
+		for _, do := range slices.Sorted(maps.Keys(c.steps[heeds])) {
+			var counts []string
+			for _, outcome := range []Outcome{Done, Risked, Skipped, Refused, Idle} {
+				if n := c.steps[heeds][do][outcome]; n > 0 {
+					counts = append(counts, fmt.Sprint(n, " ", outcome))
+				}
+			}
+			t.Logf("heeding %-5t %-34s %s", heeds, do, strings.Join(counts, ", "))
+		}
+	}
+	for _, do := range operatorSteps {
+		for outcome, n := range c.steps[true][do] {
+			if all += n; outcome == Done {
+				done += n
+			}
+		}
+	}
+	if t.Logf("heeding operators got %d of %d steps done", done, all); all >= 3**rounds && 2*done <= all {
+		t.Error("that is too few for a pass to mean something")
+	}
+}
+
+func (c *court) countStep(heeds bool, do Action, outcome Outcome) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.steps[heeds][do] == nil {
+		c.steps[heeds][do] = map[Outcome]int{}
+	}
+	c.steps[heeds][do][outcome]++
+}
+
+func TestGateSeedsHaveEveryChange(t *testing.T) {
+	var all History
+	for _, text := range splitList(gateSeeds) {
+		seed, _ := strconv.ParseUint(text, 10, 64)
+		h := Generate(seed, Profile{Rounds: 6})
+		all.Rounds, all.Clients = append(all.Rounds, h.Rounds...), append(all.Clients, h.Clients...)
+		all.Uncarried += h.Uncarried
+	}
+	for _, do := range operatorSteps {
+		if !all.has(do) {
+			t.Errorf("no seed of the gate has the step %q", do)
+		}
+	}
+	if all.Uncarried == "" || !slices.ContainsFunc(all.Clients, func(c Client) bool { return c.Narrow }) {
+		t.Error("the gate lacks a cluster that does not carry sessions, or a listener with one cluster")
 	}
 }
 
@@ -126,7 +182,8 @@ func listHistories(t *testing.T, yield func(name string, h History) bool) {
 func (c *court) judge(t *testing.T, name string, h History) {
 	all, err := c.play(t, name, h, t.Logf)
 	for tries := 0; errors.Is(err, ErrOverloaded) && tries < 2 && c.ctx.Err() == nil; tries++ {
-		t.Logf("playing again after %d differences without an excuse: %v", len(ListUnexcused(all)), err)
+		faults := ListUnexcused(all)
+		t.Logf("playing again after %d differences without an excuse %v: %v", len(faults), faults[:min(len(faults), 3)], err)
 		all, err = c.play(t, name, h, t.Logf)
 	}
 	if err != nil {
@@ -180,6 +237,11 @@ func (c *court) play(t *testing.T, name string, h History, logf func(string, ...
 	ports := <-c.ports
 	defer func() { c.ports <- ports }()
 	o := Options{Launcher: *launcher, Mountpoint: *mountpoint, Ports: ports, Grace: *grace, Verbose: *keep != "" && name != "", Logf: logf}
+	o.Count = func(do Action, outcome Outcome) {
+		if name != "" {
+			c.countStep(h.Heeds, do, outcome)
+		}
+	}
 	for _, kind := range splitList(*ignore) {
 		o.Ignore = append(o.Ignore, Kind(kind))
 	}

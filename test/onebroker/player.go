@@ -31,9 +31,10 @@ type player struct {
 	Client
 	side *side
 
-	conn    atomic.Pointer[conn] // nil while it has none that is subscribed
-	replied atomic.Int32         // replies that were acknowledged
-	stop    func()               // ends the reconnects, and waits; nil while it sleeps
+	conn      atomic.Pointer[conn] // nil while it has none that is subscribed
+	replied   atomic.Int32         // replies that were acknowledged
+	stop      func()               // ends the reconnects, and waits; nil while it sleeps
+	dismissed bool                 // the operator has removed it, so it never connects again
 
 	// The goroutine that reconnects owns the rest until stop returns.
 	attempt    *Connection
@@ -70,7 +71,7 @@ func (p *player) beginAttempt(again bool) login {
 	}
 	c := &Connection{Began: time.Now(), Again: again}
 	c.MustResume, c.MustNotResume = p.Session == Lasting && p.subscribed, p.Session == Clean || p.expired
-	l.address, c.Gateway = p.side.findDoor(p.Application)
+	l.address, c.Gateway = p.side.findDoor(p.Client)
 	p.side.note(func(r *Record, round int) {
 		c.Round, c.Will = round, fmt.Sprintf("will of %s at connection %03d", p.ID, len(r.Connections[p.ID]))
 		r.Connections[p.ID] = append(r.Connections[p.ID], c)
@@ -83,11 +84,13 @@ func (p *player) beginAttempt(again bool) login {
 }
 
 func (p *player) endAttempt(ending Ending) {
-	p.side.note(func(_ *Record, round int) {
+	var mayBeGone bool
+	p.side.note(func(r *Record, round int) {
 		p.attempt.Ending, p.attempt.Ended, p.attempt.EndRound = ending, time.Now(), round
+		mayBeGone = slices.ContainsFunc(r.Warnings, func(w *Warning) bool { return slices.Contains(sessionKinds, w.Kind) })
 	})
 	// An attempt without a CONNACK may have made an empty session, where the old one was gone. One broker does that too.
-	if !p.attempt.Accepted && (p.Session == Expiring || p.side.history.has(EmptyBroker)) {
+	if !p.attempt.Accepted && (mayBeGone || p.Session == Expiring || p.side.history.has(EmptyBroker)) {
 		p.subscribed = false
 	}
 }
@@ -111,6 +114,9 @@ func (p *player) reply(command string) {
 
 // wake returns when the client is connected and subscribed.
 func (p *player) wake(ctx context.Context) error {
+	if p.dismissed {
+		return nil
+	}
 	if !p.isAwake() {
 		life, cancel := context.WithCancel(ctx)
 		ended := make(chan struct{})

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/turnout-mqtt/turnout/api/client"
 )
 
 // Record is what the clients of one side saw, and what the operator saw.
@@ -14,8 +16,12 @@ type Record struct {
 	// Found has the payloads that the latest new subscription found retained, by client and topic.
 	Found      map[string]map[string][]string
 	Unanswered []string // commands whose reply was acknowledged, but not shown to the operator
-	Notices    []Notice
 	Outages    []*Outage
+	Alarms     []string
+	Warnings   []*Warning
+	Seen       map[string][]string // the clients that each broker has had, by node; only if there are warnings
+
+	WrongFindings []WrongFinding
 }
 
 func newRecord() *Record {
@@ -70,21 +76,18 @@ type Connection struct {
 	MustResume, MustNotResume bool
 }
 
-// Source says where the operator read a notice.
-type Source string
+// Warning is a finding that the operator saw before a step, which it took all the same.
+type Warning struct {
+	client.Finding
+	Step        Step
+	Round       int
+	Shown, Done time.Time // the step took effect between them
+}
 
-// The sources of notices.
-const (
-	DryRun     Source = "dry run" // of a step that the operator took all the same
-	Alarm      Source = "alarm"
-	MoveReport Source = "move report"
-)
-
-// Notice is a text that the operator saw.
-type Notice struct {
-	Source Source
-	Round  int
-	Text   string
+// WrongFinding is a finding about a harmless step, or a dry run without an assessment.
+type WrongFinding struct {
+	Round int
+	Text  string
 }
 
 // Outage is a time in which a gateway or a broker did not work.

@@ -17,7 +17,7 @@ func (s *side) inspect(ctx context.Context) error {
 			got = append(got, Received{Topic: m.topic, Payload: m.payload, Retained: m.retain})
 		})
 	}}
-	l.address, _ = s.findDoor(true)
+	l.address, _ = s.findDoor(Client{Application: true})
 	c, err := sendConnect(l)
 	if err == nil {
 		err = c.awaitConnack(patience)

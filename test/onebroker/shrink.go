@@ -72,7 +72,8 @@ func listEdits(h *History) (edits []edit) {
 		dropClients(others[i : i+1])
 	}
 	edits = append(edits, func(h *History) { h.Broadcast = false }, func(h *History) { h.AccessRules = false },
-		func(h *History) { h.BlindChannel = false }, func(h *History) { h.LateCarrying, h.Stated = false, false })
+		func(h *History) { h.BlindChannel = false }, func(h *History) { h.LateCarrying, h.Stated = false, false },
+		func(h *History) { h.Uncarried = "" })
 	for _, do := range slices.Concat(gatewayFaults, brokerFaults, publishSteps, operatorSteps, connectionSteps) {
 		dropSteps(func(_, _ int, s Step) bool { return s.Do == do })
 	}

@@ -24,7 +24,7 @@ const (
 type side struct {
 	history *History
 	// findDoor returns the address for a client's next connection, and the name of the gateway there.
-	findDoor func(application bool) (address, gateway string)
+	findDoor func(Client) (address, gateway string)
 	// wary is set during faults. At other times clients are patient, because only a loaded machine makes them wait.
 	wary    atomic.Bool
 	clients map[string]*player
@@ -36,7 +36,7 @@ type side struct {
 	numbers map[string]int // of the last message, by stream
 }
 
-func newSide(h *History, findDoor func(bool) (string, string)) *side {
+func newSide(h *History, findDoor func(Client) (string, string)) *side {
 	s := &side{
 		history: h, findDoor: findDoor, clients: map[string]*player{}, record: newRecord(), numbers: map[string]int{},
 	}
