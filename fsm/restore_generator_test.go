@@ -338,6 +338,9 @@ func (o operator) makePutApplication() Command {
 	for i := range a.Legs {
 		l := &a.Legs[i]
 		l.Subscribed, l.OwesCleanStart, l.OwesUnsubscribe = o.oneIn(2), o.oneIn(2), orZero(o, []string{"old/#"})
+		if topo := o.tables.Topology(); topo.Features >= Level7 && l.Subscribed {
+			l.At = topo.ClusterByID(l.Leg.Cluster).Nodes[0].ID
+		}
 	}
 	return &PutApplication{Application: a, IfVersion: version}
 }
