@@ -185,12 +185,12 @@ func (s *routingState) dropOrders() {
 	}
 }
 
-// keepApplications lets running records win. The others are subscribed nowhere.
+// keepApplications lets running records win. The others are subscribed nowhere, and at no known node.
 func (s *routingState) keepApplications(onto *Topology, index uint64) {
 	s.Applications = slices.DeleteFunc(s.Applications, func(a Application) bool { return onto.Application(a.ID) != nil })
 	for _, a := range s.Applications {
 		for i := range a.Legs {
-			a.Legs[i].Subscribed = false
+			a.Legs[i].Subscribed, a.Legs[i].At = false, 0
 		}
 	}
 	for _, a := range onto.Applications {
