@@ -36,10 +36,8 @@ func TestWaitingSessions(t *testing.T) {
 	b.open("/clusters/west")
 	b.sees("follow devices that leave")
 	b.clicks("Remove")
-	b.sees("their messages are lost")
-	b.clicks("Remove")
-	b.sees("wait in this cluster")
-	b.clicks("Also if sessions wait there: their messages are lost")
+	b.sees("their messages will be lost")
+	b.clicks("Do it anyway (force)")
 	b.clicks("Remove")
 	b.sees("west is removed")
 }

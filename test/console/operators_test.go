@@ -48,6 +48,7 @@ func TestAddCluster(t *testing.T) {
 			b.sees("Must be a whole number")
 			b.types("Sessions to end each second", "50"+kb.Enter)
 			b.sees("draining")
+			b.sees("Cluster " + w.name)
 			b.clicks("Use " + w.name + "-1@127.0.0.1 again")
 			b.seesNot("draining")
 		})

@@ -31,6 +31,7 @@ var views = []struct{ path, text string }{
 	{"/changes", "assign device"},
 	{"/clusters", "both up"},
 	{"/clusters/west", "found by the management API"},
+	{"/clusters/west/nodes/west-1@127.0.0.1", "Checked at"},
 	{"/rules", "pumps"},
 	{"/import", "or drop it here"},
 	{"/settings", "Made of"},

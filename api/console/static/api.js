@@ -51,9 +51,11 @@ function segment(value) {
 
 export const get = (path, query, options) => call('GET', path, { ...options, query })
 
-// call sends a request and returns the decoded answer. options: query, body (sent as JSON), text with type (sent as it is), version (for If-Match), create (there must be none), signal.
+// call sends a request and returns the decoded answer. options: query, body (sent as JSON), text with type (sent as it is), version (for If-Match), create (there must be none), signal,
+// seconds (how long to wait for the answer).
 export async function call(method, path, options = {}) {
-  const answer = await send(method, path, options)
+  const limit = options.seconds ? AbortSignal.timeout(options.seconds * 1000) : null
+  const answer = await send(method, path, { ...options, signal: AbortSignal.any([options.signal, limit].filter(Boolean)) })
   const text = await answer.text().catch(lost)
   return text ? JSON.parse(text) : null
 }
@@ -93,5 +95,6 @@ export async function send(method, path, { query, body, text, type, version, cre
 
 function lost(error) {
   if (error.name === 'AbortError') throw error
+  if (error.name === 'TimeoutError') throw new Problem(0, { detail: 'the gateway did not answer in time', code: 'timeout' })
   throw new Problem(0, { detail: 'the gateway does not answer', code: 'lost' })
 }

@@ -1,5 +1,6 @@
 // Forms and dialogs. What the gateway says about a field stands next to it.
 import { h, namesake, replace } from './dom.js'
+import { assess, Review } from './review.js'
 import { problem, sentence } from './ui.js'
 
 let ids = 0
@@ -9,53 +10,91 @@ let ids = 0
 //            type: text (default), number, textarea, select, checkbox, or password; options: values, or {value, label}
 //            at: places in the API's errors that mean this field, without it body.NAME; when(values): whether the field is there
 //   action   text of the button; kind: primary (default) or danger
-//   check    async function of the values before submit; what it returns, a text or {message, errors}, is a warning that the reader accepts by sending the
-//            same again
-//   submit   async function of the values; its error is shown
+//   request  function of the values that returns the write. The form sends it as a dry run first, and shows the findings before its button
+//   examine  async function of the request and a signal, in place of the plain dry run; it returns an Outcome
+//   early    the dry run starts when the dialog opens, and not with the button. This is the default without fields
+//   outcome  of a dry run that the page has made itself
+//   check    async function of the values and a signal before the dry run; what it returns, a text or {message, errors}, is a warning that the reader
+//            accepts by sending the same again
+//   submit   async function of the values and of the answer to the request; its error is shown
+//   describe function of that error; it may return a text that is shown with it
 //   row      fields stand beside each other where there is room, but a whole one has a line of its own
 //   cancel   called by a second button; without it there is none
 /**
- * @param {{fields?: object[], action: string, kind?: string, row?: boolean, check?: Function, submit: Function,
- *   cancel?: Function}} options
+ * @typedef {import('./review.js').Request} Request
+ * @typedef {import('./review.js').Outcome} Outcome
+ * @param {{fields?: object[], action: string, kind?: string, row?: boolean, request?: (values: any) => Request,
+ *   examine?: (request: Request, signal: AbortSignal) => Promise<Outcome>, early?: boolean, outcome?: Outcome,
+ *   check?: Function, submit: Function, describe?: Function, cancel?: Function}} options
  */
-export function form({ fields = [], action, kind = 'primary', row, check, submit, cancel }) {
-  let accepted = '' // values with whose warning the reader is content
+export function form({ fields = [], action, kind = 'primary', row, request, examine = assess, early = !fields.length, outcome, check, submit, describe, cancel }) {
+  let sending = false
   const inputs = fields.map(field)
   const top = h('div')
-  const send = h('button', { type: 'submit', class: kind }, action)
   const values = () => Object.fromEntries(inputs.filter(i => !i.row.hidden).map(i => [i.name, i.read()]))
   const update = () => {
     const now = Object.fromEntries(inputs.map(i => [i.name, i.read()]))
     for (const i of inputs) i.row.hidden = i.when ? !i.when(now) : false
   }
-  const element = h('form', { novalidate: true, class: row ? 'row' : null, oninput: update, onsubmit: async event => {
-    event.preventDefault()
+  const clearErrors = () => {
     replace(top)
     for (const i of inputs) i.wrong('')
-    send.textContent = action
+  }
+  const look = () => review.run(false).catch(error => explain(error, inputs, top))
+  const review = new Review({ action, kind, retry: look, async examine(signal) {
+    clearErrors()
+    const now = values(), warning = await check?.(now, signal)
+    signal.throwIfAborted()
+    if (warning) explain(typeof warning === 'string' ? { message: warning } : warning, inputs, top, 'warn')
+    return { confirm: Boolean(warning), ...request && await examine(request(now), signal) }
+  } })
+
+  // send reports whether the form has done its work.
+  async function send() {
+    if (sending || review.isBlocked()) return false
+    if (!review.running) clearErrors()
     const empty = inputs.filter(i => !i.row.hidden && i.required && i.read() === '')
     for (const i of empty) i.wrong('is missing')
-    if (empty.length) return empty[0].input.focus()
-    send.disabled = true
+    empty[0]?.input.focus()
+    if (empty.length) return false
+    sending = true
     try {
-      const now = values(), text = JSON.stringify(now)
-      const warning = check && accepted !== text ? await check(now) : null
-      if (warning) {
-        accepted = text
-        explain(typeof warning === 'string' ? { message: warning } : warning, inputs, top, 'warn')
-        send.textContent = action + ' all the same'
-      } else {
-        await submit(now)
-      }
+      if ((request || check) && !review.outcome && !await review.run(true)) return false
+      if (element.closest('dialog:not([open])')) return false // the person has cancelled meanwhile
+      review.button.disabled = true
+      const now = values(), answer = request ? await review.write(request(now)) : null
+      if (answer === undefined) return false
+      await submit(now, answer)
+      return true
     } catch (error) {
+      if (!outcome) review.reset()
       explain(error, inputs, top)
+      if (describe?.(error)) top.append(h('p', describe(error)))
+      return false
     } finally {
-      send.disabled = false
+      sending = review.button.disabled = false
     }
-  } }, top, inputs.map(i => i.row), h('div', { class: 'actions' }, send, cancel ? h('button', { type: 'button', onclick: cancel }, 'Cancel') : null))
+  }
+
+  const element = h('form', { novalidate: true, class: row ? 'row' : null,
+    oninput: event => {
+      update()
+      review.reset()
+      if (early && request && event.target.matches('select, [type=checkbox]')) look() // not for each letter: a dry run can take seconds
+    },
+    onkeydown: event => { // a key that is held down must not accept findings
+      if (event.repeat && event.key === 'Enter' && !event.target.matches('textarea')) event.preventDefault()
+    },
+    onsubmit: event => {
+      event.preventDefault()
+      send()
+    },
+  }, top, inputs.map(i => i.row), review.element,
+  h('div', { class: 'actions' }, review.button, cancel ? h('button', { type: 'button', onclick: cancel }, 'Cancel') : null))
   update()
-  element.values = values
-  return element
+  if (outcome) review.show(outcome, false)
+  else if (early && request) look()
+  return Object.assign(element, { values, send, end: () => review.reset() })
 }
 
 // explain puts each of an error's parts next to its field, and the rest on top.
@@ -115,10 +154,34 @@ function field(f) {
  * @param {{title: string, text?: unknown} & Parameters<typeof form>[0]} options
  */
 export function ask({ title, text, ...rest }) {
-  show(title, text, close => form({ ...rest, cancel: close, submit: async values => {
-    await rest.submit(values)
+  show(title, text, close => form({ ...rest, cancel: close, submit: async (values, answer) => {
+    await rest.submit(values, answer)
     close()
   } }))
+}
+
+// actWait is how many milliseconds a change may take before act shows that it waits.
+const actWait = 700
+const acting = new Set() // titles, so that a double click makes one change
+
+// act makes the change of a button that asks nothing. It takes what ask takes, and opens the dialog only for findings, an error or a slow answer.
+/** @param {{title: string} & Parameters<typeof form>[0]} options */
+export async function act({ title, ...rest }) {
+  if (acting.has(title)) return
+  acting.add(title)
+  let close = null
+  const element = form({ ...rest, cancel: () => close(), submit: (values, answer) => {
+    clearTimeout(timer)
+    close?.()
+    return Promise.resolve(rest.submit(values, answer)).catch(() => {}) // the change is made, and the frame says that the connection is lost
+  } })
+  const reveal = () => close || show(title, null, end => {
+    close = end
+    return element
+  })
+  const timer = setTimeout(reveal, actWait)
+  if (!await element.send()) reveal()
+  acting.delete(title)
 }
 
 // tell opens a dialog that only shows something.
@@ -129,6 +192,7 @@ export function tell(title, text) {
 function show(title, text, end) {
   const id = 'dialog-' + ++ids, opener = document.activeElement
   const dialog = h('dialog', { 'aria-labelledby': id, onclose: () => {
+    dialog.querySelector('form')?.end()
     dialog.remove()
     if (document.activeElement !== document.body) return // this event comes late: the person may have gone on
     if (!opener.isConnected) (namesake(document, opener) || document.querySelector('h1'))?.focus() // the page has changed meanwhile

@@ -15,6 +15,7 @@ const pages = [
   { path: '/refusals', file: 'refusals', name: 'Refusals' },
   { path: '/clusters', file: 'clusters', name: 'Clusters' },
   { path: '/clusters/:cluster', file: 'cluster' },
+  { path: '/clusters/:cluster/nodes/:node', file: 'node' },
   { path: '/applications', file: 'applications', name: 'Applications' },
   { path: '/applications/:application', file: 'application' },
   { path: '/moves', file: 'moves', name: 'Moves' },
@@ -53,6 +54,7 @@ async function show() {
     if (parts) { found = p; break }
   }
   page?.leave()
+  for (const dialog of document.querySelectorAll('dialog')) dialog.close() // a link in it may have led here
   const mine = page = newPage()
   for (const a of menu.querySelectorAll('a')) {
     const of = a.pathname.slice(root.length) || '/'

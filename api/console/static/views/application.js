@@ -1,6 +1,6 @@
 // One application: its filters, and its state at each broker.
 import { h, replace } from '../dom.js'
-import { call, Problem, url } from '../api.js'
+import { Problem, url } from '../api.js'
 import { deviceName, number, time } from '../format.js'
 import { ask } from '../form.js'
 import { go } from '../main.js'
@@ -30,8 +30,8 @@ export async function open(page, { application: id }) {
   const askToRemove = () => ask({
     title: `Remove ${name}`, action: 'Remove', kind: 'danger',
     text: 'It is disconnected, and moves no longer wait for it. If it connects again, it starts a new session.',
-    async submit() {
-      await call('DELETE', here)
+    request: () => ({ method: 'DELETE', path: here }),
+    submit() {
       notice('The application is removed')
       go(at`/applications`)
     },

@@ -1,6 +1,7 @@
 // The settings of a cluster in a dialog: for a new one, and for one that is there.
 import { call, url } from '../api.js'
 import { ask } from '../form.js'
+import { scanSeconds } from '../review.js'
 
 /** The drivers that use a management API. @type {Record<string, string>} */
 export const products = { emqx: 'EMQX 5 or 6', emqx4: 'EMQX 4', rabbitmq: 'RabbitMQ', vernemq: 'VerneMQ' }
@@ -77,17 +78,15 @@ export function askCluster(old, others, done) {
       old ? { name: 'device_subscriptions', label: 'Subscriptions of devices, if no gateway has seen them', type: 'textarea', rows: 3,
         value: (was.device_subscriptions || []).join('\n'), hint: 'One a line: devices/{key}/cmd, or all/# qos=0' } : null,
     ].filter(Boolean),
-    async check(v) {
+    async check(v, signal) {
       recognised = ''
-      const { driver, findings } = await call('POST', url`/v1/clusters/${name(v)}/check`, { body: spec(v) })
+      const { driver, findings } = await call('POST', url`/v1/clusters/${name(v)}/check`, { body: spec(v), signal, seconds: scanSeconds })
       recognised = driver
       if (findings.some(f => f.wrong)) throw { message: 'The cluster cannot work with these settings', errors: findings }
       return findings.length ? { message: 'Something does not work yet', errors: findings } : null
     },
-    async submit(v) {
-      await call('PUT', url`/v1/clusters/${name(v)}`, { body: spec(v), create: !old, version: old?.version })
-      await done(name(v))
-    },
+    request: v => ({ method: 'PUT', path: url`/v1/clusters/${name(v)}`, body: spec(v), create: !old, version: old?.version }),
+    submit: v => done(name(v)),
   })
 }
 

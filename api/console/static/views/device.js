@@ -2,7 +2,7 @@
 import { h, replace } from '../dom.js'
 import { call, can, url } from '../api.js'
 import { ago, bytes, deviceName, nodeName, number, time, words } from '../format.js'
-import { ask } from '../form.js'
+import { act, ask } from '../form.js'
 import { follow } from '../live.js'
 import { at, button, facts, head, notice, partial, section, sentence, status, table } from '../ui.js'
 import { cause, remedy } from '../words.js'
@@ -56,10 +56,10 @@ export async function open(page, { key }) {
     replace(actions, buttons(live.items.length > 0))
   }
 
-  const put = async (method, path, body, text) => {
-    await call(method, path, { body })
+  const patch = body => ({ method: 'PATCH', path: here, body })
+  const finish = text => {
     notice(text)
-    await load()
+    return load()
   }
   const order = ({ close }) => close && close !== 'next_connect' ? { mode: close } : undefined
 
@@ -67,39 +67,45 @@ export async function open(page, { key }) {
     return [
       button('Assign', assign, { role: 'operate', kind: device?.cluster ? '' : 'primary' }),
       device?.cluster ? button('Pin', pin, { role: 'operate' }) : null,
-      device?.blocked ? button('Unblock', () => put('PATCH', here, { blocked: false }, 'Unblocked. It may connect again.').catch(failed), { role: 'operate' }) : button('Block', block, { role: 'operate' }),
+      device?.blocked ? button('Unblock', unblock, { role: 'operate' }) : button('Block', block, { role: 'operate' }),
       connected ? button('Disconnect', disconnect, { role: 'operate' }) : null,
       device?.cluster || connected ? button('Send command', command, { role: 'operate' }) : null,
       device ? button('Remove record', remove, { role: 'operate' }) : null,
     ]
   }
-  const failed = error => notice(error.message, 'bad')
 
   async function assign() {
     const { items } = await page.get('/v1/clusters')
     ask({
-      title: `Assign ${key}`, text: 'The device belongs to this cluster from its next connect on.', action: 'Assign',
+      title: `Assign ${key}`, text: 'The device belongs to this cluster from its next connect on.', action: 'Assign', early: true,
       fields: [{ name: 'cluster', label: 'Cluster', type: 'select', options: items.map(c => c.name), value: device?.cluster || items[0]?.name }, closing],
-      submit: v => put('PATCH', here, { cluster: v.cluster, close: order(v) }, `Assigned to ${v.cluster}`),
+      request: v => patch({ cluster: v.cluster, close: order(v) }),
+      submit: v => finish(`Assigned to ${v.cluster}`),
     })
   }
 
   async function pin() {
     const { items } = await page.get(url`/v1/clusters/${device.cluster}/nodes`)
     ask({
-      title: `Pin ${key}`, text: 'The device uses this node, and another one while it does not answer.', action: 'Save',
+      title: `Pin ${key}`, text: 'The device uses this node, and another one while it does not answer.', action: 'Save', early: true,
       fields: [{ name: 'pin', label: 'Node', type: 'select', options: [{ value: '', label: 'no pin' }, ...items.map(n => n.name)], value: device.pin?.name || '' },
         { name: 'pin_strict', label: 'Refuse the device rather than use another node', type: 'checkbox', value: device.pin_strict, when: v => v.pin !== '' }, closing],
-      submit: v => put('PATCH', here, { pin: v.pin, pin_strict: Boolean(v.pin_strict), close: order(v) }, v.pin ? `Pinned to ${v.pin}` : 'The pin is removed'),
+      request: v => patch({ pin: v.pin, pin_strict: Boolean(v.pin_strict), close: order(v) }),
+      submit: v => finish(v.pin ? `Pinned to ${v.pin}` : 'The pin is removed'),
     })
   }
 
   function block() {
     ask({
-      title: `Block ${key}`, text: 'The gateways refuse the device until somebody unblocks it.', action: 'Block', kind: 'danger',
+      title: `Block ${key}`, text: 'The gateways refuse the device until somebody unblocks it.', action: 'Block', kind: 'danger', early: true,
       fields: [{ ...closing, label: 'If it is connected now', value: 'disconnect' }],
-      submit: v => put('PATCH', here, { blocked: true, close: order(v) }, 'Blocked'),
+      request: v => patch({ blocked: true, close: order(v) }),
+      submit: () => finish('Blocked'),
     })
+  }
+
+  function unblock() {
+    act({ title: `Unblock ${key}`, action: 'Unblock', request: () => patch({ blocked: false }), submit: () => finish('Unblocked. It may connect again.') })
   }
 
   function disconnect() {
@@ -130,7 +136,8 @@ export async function open(page, { key }) {
   function remove() {
     ask({
       title: `Remove the record of ${key}`, text: 'Its assignment, pin and block are forgotten. When it connects again, it is treated like a new device.', action: 'Remove', kind: 'danger',
-      submit: () => put('DELETE', here, undefined, 'The record is removed'),
+      request: () => ({ method: 'DELETE', path: here }),
+      submit: () => finish('The record is removed'),
     })
   }
 

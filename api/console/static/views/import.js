@@ -1,8 +1,9 @@
 // Import: a list of devices in a file. First it is seen what the list would do, then it is applied.
 import { h, replace } from '../dom.js'
-import { call, can, get } from '../api.js'
+import { can, get } from '../api.js'
 import { form } from '../form.js'
 import { bytes, count, number } from '../format.js'
+import { dryRun, isUnanswered, outcomeOf, showUnknown } from '../review.js'
 import { facts, head, notice, problem, section, status, table } from '../ui.js'
 
 /** @param {{line: number, value?: string, message: string}[]} [warnings] */
@@ -39,31 +40,19 @@ export async function open(page) {
     chosen = file
     options.hidden = false
     replace(result, h('p', status('busy', `Looking at ${file.name}, ${bytes(file.size)}`)))
-    await send(file, { dry_run: true })
-  }
-
-  // send has the gateway check the whole list first. The gateway detects the format.
-  async function send(file, query) {
-    const request = ++latest, outdated = () => query.dry_run && request !== latest
+    // The gateway detects the format. It assesses a list with problems only if it may skip their rows.
+    const mine = ++latest, query = { ...options.values(), skip_rejected: true }
+    const request = { method: 'POST', path: '/v1/devices:import', text: file, type: 'application/octet-stream', query }
     try {
-      const done = await call('POST', '/v1/devices:import',
-        { text: file, type: 'application/octet-stream', query: { ...options.values(), ...query }, signal: page.signal })
-      if (outdated()) return
-      if (query.dry_run) preview(file, done)
-      else {
-        replace(result, h('p', status('ok', `${count(done.accepted, 'line')} imported`)), listWarnings(done.warnings))
-        notice('The import is complete')
-      }
+      const found = await dryRun(request, page.signal)
+      if (mine === latest) preview(file, request, found)
     } catch (error) {
-      if (error.name === 'AbortError' || outdated()) return
-      const found = error.body?.import
-      if (query.dry_run && found?.changes) preview(file, found)
-      else replace(result, problem(error), found?.accepted ? h('p', `Lines up to ${number(found.last_committed_line)} are imported. Import the whole file again.`) : null)
+      if (error.name !== 'AbortError' && mine === latest) replace(result, isUnanswered(error) ? showUnknown(error.message) : problem(error))
     }
   }
 
   // preview says what the list would do, and offers to do it.
-  function preview(file, found) {
+  function preview(file, request, found) {
     const effect = found.changes || {}, wrong = (found.problems?.length || 0) + (found.more_problems || 0)
     const useful = (effect.new || 0) + (effect.moved || 0) + (effect.changed || 0)
     replace(result, section(file.name,
@@ -73,7 +62,14 @@ export async function open(page) {
         ['Rows left out', found.rejected ? number(found.rejected) : null], ['Encoding', found.encoding]]),
       wrong ? table('Problems', [{ name: 'Line', cell: p => number(p.line) }, { name: 'Column', cell: p => p.column || '–' }, { name: 'Value', kind: 'text', cell: p => p.value || '–' }, { name: 'Problem', kind: 'text', cell: p => p.message }], found.problems) : null,
       found.more_problems ? h('p', { class: 'muted' }, `And ${count(found.more_problems, 'other problem')}.`) : null,
-      h('div', { class: 'actions' }, useful ? h('button', { type: 'button', class: 'primary', onclick: event => { event.target.disabled = true; send(file, { skip_rejected: wrong > 0 }) } }, wrong ? 'Import the other rows' : `Import ${count(useful, 'device')}`)
-        : h('p', status('off', 'There is nothing to import.')))))
+      useful ? form({
+        action: wrong ? 'Import the other rows' : `Import ${count(useful, 'device')}`, outcome: outcomeOf(found),
+        request: () => ({ ...request, query: { ...request.query, skip_rejected: wrong > 0 }, signal: page.signal }),
+        submit(_, done) {
+          replace(result, h('p', status('ok', `${count(done.accepted, 'line')} imported`)), listWarnings(done.warnings))
+          notice('The import is complete')
+        },
+        describe: ({ body }) => body?.import?.accepted && `Lines up to ${number(body.import.last_committed_line)} are imported. Import the whole file again.`,
+      }) : h('p', status('off', 'There is nothing to import.'))))
   }
 }

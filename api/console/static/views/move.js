@@ -1,8 +1,8 @@
 // One move: how far it is, and who has not arrived.
 import { h, replace } from '../dom.js'
-import { call, url } from '../api.js'
+import { url } from '../api.js'
 import { number, span, time } from '../format.js'
-import { ask } from '../form.js'
+import { act, ask } from '../form.js'
 import { at, button, deviceLink, facts, head, notice, section, status, table } from '../ui.js'
 import { bar, moveState, title } from './moves.js'
 
@@ -32,28 +32,20 @@ export async function open(page, { move: id }) {
     ], late.items), late.more ? h('p', { class: 'muted' }, 'There are more.') : null) : null)
     const runs = ['running', 'waiting'].includes(m.state), halted = ['paused', 'stopped'].includes(m.state)
     replace(actions,
-      runs ? button('Pause', () => act('pause', 'Paused'), { role: 'operate' }) : null, halted ? button('Go on', () => act('resume', 'The move goes on'), { role: 'operate', kind: 'primary' }) : null,
+      runs ? button('Pause', () => act(change('pause', 'Pause', 'Paused')), { role: 'operate' }) : null, halted ? button('Go on', () => act({ ...change('resume', 'Go on', 'The move goes on'), title: 'Go on with this move' }), { role: 'operate', kind: 'primary' }) : null,
       runs || halted ? button('Cancel', () => sure('cancel', 'Cancel', 'Devices that have moved stay where they are.', 'Cancelled'), { role: 'operate' }) : null,
       (p.moved || p.unconfirmed) && !m.state.startsWith('revert') && !(halted && m.reverting) ? button('Revert', () => sure('revert', 'Revert', 'All devices of this move return, except those that somebody has changed since.', 'The devices return'), { role: 'operate' }) : null)
   }
 
-  async function act(action, text) {
-    try {
-      await call('POST', `${here}/${action}`)
-      notice(text)
-    } catch (error) {
-      notice([error.message, ...(error.errors || []).map(e => e.message)].join(': '), 'bad')
-    }
-    await load()
+  // change returns the options of a dialog for an action of the API.
+  function change(action, label, done) {
+    return { title: `${label} this move`, action: label, request: () => ({ method: 'POST', path: `${here}/${action}` }), submit() {
+      notice(done)
+      return load()
+    } }
   }
 
-  function sure(action, label, text, done) {
-    ask({ title: `${label} this move`, text, action: label, kind: 'danger', submit: async () => {
-      await call('POST', `${here}/${action}`)
-      notice(done)
-      await load()
-    } })
-  }
+  const sure = (action, label, text, done) => ask({ ...change(action, label, done), text, kind: 'danger' })
 
   await page.every(1.5, load)
 }

@@ -1,10 +1,10 @@
 // A new move begins with its plan: what it would do, and how long it would take.
 import { h, replace } from '../dom.js'
-import { call } from '../api.js'
 import { count, number, span, time, words } from '../format.js'
 import { form } from '../form.js'
 import { go } from '../main.js'
-import { at, facts, head, notice, partial, problem, section, status } from '../ui.js'
+import { dryRun, isUnanswered, outcomeOf, showUnknown } from '../review.js'
+import { at, facts, head, notice, partial, section, status } from '../ui.js'
 
 const reasons = { pinned: 'pinned to a node', rule: 'a rule leads them elsewhere', moving: 'another move has them', unknown: 'without a record', elsewhere: 'in another cluster', at_target: 'there already' }
 
@@ -28,7 +28,12 @@ export async function open(page) {
       { name: 'window', label: 'Time of day, in UTC', placeholder: '22:00-05:00', hint: 'Empty: at any time' },
     ],
   })
-  box.addEventListener('input', () => replace(plan))
+  let planning = new AbortController()
+  box.addEventListener('input', () => { // the plan was for other values
+    planning.abort()
+    replace(plan)
+  })
+  page.signal.addEventListener('abort', () => planning.abort())
   page.element.append(head(query.kind === 'rebalance' ? 'Rebalance' : 'New move', { note: h('a', { href: at`/moves` }, 'All moves') }), h('div', { class: 'columns' }, box, plan))
 
   const spec = v => ({
@@ -37,24 +42,37 @@ export async function open(page) {
   })
 
   async function look(v) {
-    const body = spec(v), { plan: p } = await call('POST', '/v1/moves', { query: { dry_run: true }, body, signal: page.signal })
-    const start = h('button', { type: 'button', class: 'primary', onclick: async () => {
-      start.disabled = true
-      try {
-        const { move: m } = await call('POST', '/v1/moves', { body })
+    const request = { method: 'POST', path: '/v1/moves', body: spec(v), forceInBody: true }
+    planning = new AbortController()
+    replace(plan, h('p', status('busy', 'The gateway checks what this move would do.')))
+    try {
+      showPlan(request, (await dryRun(request, planning.signal)).plan)
+    } catch (error) {
+      if (error.name === 'AbortError') return
+      if (isUnanswered(error)) return replace(plan, showUnknown(error.message))
+      replace(plan)
+      throw error
+    }
+  }
+
+  function showPlan(request, p) {
+    const { body } = request
+    const start = form({
+      action: p.devices ? `Move ${count(p.devices, 'device')}` : 'Switch the hash ring', request: () => request, outcome: outcomeOf(p),
+      submit(_, { move: m }) {
         notice('The move has started')
         go(at`/moves/${m.id}`)
-      } catch (error) {
-        replace(plan, problem(error))
-      }
-    } }, !p.devices ? 'Switch the hash ring' : `Move ${count(p.devices, 'device')}`)
+      },
+    })
+    // The warnings repeat the findings, for clients that know no assessments.
+    const warnings = (p.warnings || []).filter(w => !p.assessment?.findings.some(f => w.startsWith(f.message)))
     replace(plan, section('The plan', facts([
       ['Devices', number(p.devices)], ['Connected', `${number(p.connected)} of them`], ['Begins', p.begins ? [time(p.begins), ', when its window opens'] : null], ['Takes about', p.devices ? span(p.seconds) + (body.waves || body.window ? ' and the waits' : '') : null],
       ['Nodes up', `${number(p.nodes_up)} in ${body.to}`], ['Room', p.room === undefined ? null : count(p.room, 'record')],
       ...Object.entries(p.left_out || {}).map(([why, n]) => ['Stay', `${count(n, 'device')}: ${reasons[why] || words(why)}`]),
-    ]), (p.warnings || []).map(w => h('p', status('warn', w))), partial(p),
+    ]), warnings.map(w => h('p', status('warn', w))), partial(p),
     p.devices && p.refusal ? h('p', status('bad', `The move cannot start: ${p.refusal}.`)) :
-    p.devices || p.new_ring ? h('div', { class: 'actions' }, start) : h('p', status('off', 'There is nothing to move.'), body.pattern && !body.pattern.startsWith('/') ? ' In the pattern, only * stands for other text. A regular expression needs slashes: /^pump-[0-4]/' : null)))
+    p.devices || p.new_ring ? start : h('p', status('off', 'There is nothing to move.'), body.pattern && !body.pattern.startsWith('/') ? ' In the pattern, only * stands for other text. A regular expression needs slashes: /^pump-[0-4]/' : null)))
     plan.scrollIntoView({ block: 'nearest' })
   }
 }

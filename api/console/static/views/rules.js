@@ -1,9 +1,10 @@
 // Rules: which devices belong to which cluster, before anybody has seen them. The first rule that matches counts, so their order matters.
 import { h, replace } from '../dom.js'
-import { call, can, url } from '../api.js'
+import { can, url } from '../api.js'
 import { count } from '../format.js'
-import { ask, form } from '../form.js'
+import { act, ask, form } from '../form.js'
 import { follow } from '../live.js'
+import { assess } from '../review.js'
 import { button, head, notice, section, status } from '../ui.js'
 
 const conditions = [
@@ -40,13 +41,15 @@ export async function open(page) {
   async function place(name, to) {
     const rule = rules.find(r => r.name === name)
     if (to < 0 || to >= rules.length || rules[to] === rule) return
-    try {
-      await call('PUT', url`/v1/rules/${name}`, { query: { position: to + 1 }, body: rule, version: rule.version })
-      said.textContent = `${name} is now ${to + 1} of ${rules.length}`
-    } catch (error) {
-      notice([error.message, ...(error.errors || []).map(e => e.message)].join(': '), 'bad')
-    }
-    await load()
+    await act({
+      title: `Move ${name} to place ${to + 1}`, action: 'Move', examine: assessRule,
+      request: () => ({ method: 'PUT', path: url`/v1/rules/${name}`, query: { position: to + 1 }, body: rule, version: rule.version }),
+      async submit() {
+        await load()
+        said.textContent = `${name} is now ${to + 1} of ${rules.length}`
+      },
+    })
+    await load() // a rule that was dragged returns if nothing was changed
   }
 
   function key(event) {
@@ -95,15 +98,10 @@ export async function open(page) {
         { name: 'cluster', label: 'Cluster', type: 'select', options: clusters.map(c => c.name), value: old?.cluster || clusters[0]?.name, when: v => v.action === 'cluster' },
         { name: 'node', label: 'Node', value: old?.node, when: v => v.action === 'cluster', hint: 'Empty: any node of the cluster' },
       ].filter(Boolean),
-      async check(v) {
-        const name = old?.name || v.name, next = { name, ...rule(v) }
-        const all = old ? rules.map(r => r.name === name ? next : r) : [...rules, next]
-        const { changes } = await call('PUT', '/v1/rules', { query: { dry_run: true, force: true }, body: { items: all } })
-        return effect(changes, name)
-      },
+      request: v => ({ method: 'PUT', path: url`/v1/rules/${old?.name || v.name}`, body: rule(v), version: old?.version, create: !old }),
+      examine: assessRule,
       async submit(v) {
         const name = old?.name || v.name
-        await call('PUT', url`/v1/rules/${name}`, { body: rule(v), version: old?.version, create: !old, query: { force: true } })
         const counted = await page.get(url`/v1/rules/${name}/effect`, { consistency: 'strong' })
           .then(describeCounts, () => 'Its devices could not be counted.') // the rule is stored either way
         notice(`${name} is ${old ? 'changed' : 'added'}. ${counted}`)
@@ -115,8 +113,8 @@ export async function open(page) {
   function remove(rule) {
     ask({
       title: `Remove ${rule.name}`, text: 'Its devices stay where they are recorded.', action: 'Remove', kind: 'danger',
+      request: () => ({ method: 'DELETE', path: url`/v1/rules/${rule.name}`, version: rule.version }),
       async submit() {
-        await call('DELETE', url`/v1/rules/${rule.name}`, { version: rule.version })
         notice(`${rule.name} is removed`)
         await load()
       },
@@ -134,13 +132,19 @@ export async function open(page) {
   await page.every(30, load)
 }
 
-// effect says what new rules would do, or nothing if that is nothing.
-function effect(changes, name) {
-  const d = changes.devices, parts = Object.entries(d.moved_to || {}).map(([cluster, n]) => `${count(n, 'device')} would go to ${cluster}`)
-  if (d.refused) parts.push(`${count(d.refused, 'device')} would be refused`)
-  for (const hidden of changes.hidden || []) parts.push(`${hidden.name} could never apply, because ${hidden.by} matches the same devices before it`)
-  parts.push(...changes.warnings || [])
-  return parts.length ? parts.join('; ') + (d.moved || d.refused ? '. This happens when they connect next' : '') : null
+// assessRule is the dry run of a rule. The gateway refuses a rule that would not do what it seems to, and force overrides that as it does a blocking
+// finding. A pattern can match more devices than its author thinks, so the person confirms any that change place.
+async function assessRule(request, signal) {
+  try {
+    const outcome = await assess(request, signal)
+    return { ...outcome, confirm: Boolean(outcome.assessment?.relocations) }
+  } catch (error) {
+    if (error.code !== 'rule_hidden') throw error
+    const outcome = await assess({ ...request, query: { ...request.query, force: true } }, signal)
+    outcome.assessment?.findings.unshift(...error.errors.map(e => (
+      { kind: error.code, severity: 'warning', blocks: true, count: 1, message: e.message, remedy: 'change the rule or the order' })))
+    return outcome
+  }
 }
 
 // describeCounts says which recorded devices a stored rule affects.

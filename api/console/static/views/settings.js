@@ -1,8 +1,8 @@
 // Settings: what holds for all clusters and gateways. A backup has all of it.
 import { h, replace } from '../dom.js'
-import { call, send } from '../api.js'
+import { send } from '../api.js'
 import { count, number, span } from '../format.js'
-import { ask } from '../form.js'
+import { act, ask } from '../form.js'
 import { follow } from '../live.js'
 import { at, button, facts, head, notice, section, status } from '../ui.js'
 
@@ -52,7 +52,8 @@ export async function open(page) {
         { name: 'cluster', label: 'Cluster', type: 'select', options: items.map(c => c.name), value: old.cluster || items[0]?.name, when: v => (asks(v) ? v.fallback : v.policy) === 'cluster' },
         { name: 'timeout_ms', label: 'Wait for it, in milliseconds', type: 'number', value: old.timeout_ms || 2000, when: asks },
       ],
-      submit: v => put('PUT', '/v1/policy', { ...v, timeout_ms: v.timeout_ms || undefined }, old.version, 'The policy is changed'),
+      request: v => ({ method: 'PUT', path: '/v1/policy', body: { ...v, timeout_ms: v.timeout_ms || undefined }, version: old.version }),
+      submit: () => finish('The policy is changed'),
     })
   }
 
@@ -68,9 +69,10 @@ export async function open(page) {
         { name: 'cluster', label: 'Cluster', type: 'select', options: names,
           value: old.other_topics.cluster || names[0], when: v => v.policy === 'cluster' },
       ],
-      submit: ({ device_topics: text, ...other }) => put('PATCH', '/v1/settings', {
+      request: ({ device_topics: text, ...other }) => patch({
         device_topics: text.split('\n').map(line => line.trim()).filter(Boolean), other_topics: other,
-      }, version, 'The topics are changed'),
+      }, version),
+      submit: () => finish('The topics are changed'),
     })
   }
 
@@ -78,11 +80,16 @@ export async function open(page) {
     ask({
       title: 'Ending sessions', text: 'Devices connect again at once, so this is also how many come back in a second.', action: 'Change',
       fields: [{ name: 'per_second', label: 'Sessions to end each second', type: 'number', value: old.per_second, at: 'body.closing.per_second', required: true }],
-      submit: v => put('PATCH', '/v1/settings', { closing: v }, version, 'The rate is changed'),
+      request: v => patch({ closing: v }, version),
+      submit: () => finish('The rate is changed'),
     })
   }
 
-  const stop = stopped => put('PATCH', '/v1/settings', { closing: { stopped } }, undefined, stopped ? 'No session is ended' : 'Sessions are ended again').catch(error => notice(error.message, 'bad'))
+  const stop = stopped => act({
+    title: stopped ? 'Stop ending sessions' : 'Go on ending sessions', action: stopped ? 'Stop' : 'Go on',
+    request: () => patch({ closing: { stopped } }),
+    submit: () => finish(stopped ? 'No session is ended' : 'Sessions are ended again'),
+  })
 
   function changeExpiry(old, version) {
     const ends = v => !v.never
@@ -93,12 +100,12 @@ export async function open(page) {
         { name: 'days', label: 'Days without a session', type: 'number', value: old.days, at: 'body.expiry.days', required: true, when: ends },
         { name: 'per_day', label: 'Devices to forget in a day, at most', type: 'number', value: old.per_day, at: 'body.expiry.per_day', required: true, when: ends },
       ],
-      submit: v => put('PATCH', '/v1/settings', { expiry: v }, version, 'The expiry is changed'),
+      request: v => patch({ expiry: v }, version),
+      submit: () => finish('The expiry is changed'),
     })
   }
 
-  async function put(method, path, body, version, text) {
-    await call(method, path, { body, version })
+  async function finish(text) {
     notice(text)
     await load()
   }
@@ -121,4 +128,5 @@ export async function open(page) {
   await page.every(30, load)
 }
 
+const patch = (body, version) => ({ method: 'PATCH', path: '/v1/settings', body, version })
 const word = (options, value) => options.find(o => o.value === value)?.label || value
