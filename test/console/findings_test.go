@@ -148,7 +148,7 @@ func TestStopCheck(t *testing.T) {
 	for _, w := range windows {
 		b := newBrowser(t, s.ctx, s.fleet.Gateways()[0].URL(), w)
 		b.open("/clusters/west")
-		b.sees("Not safe to stop", "1 device will connect there again", "meter")
+		b.sees("Not safe to stop", "will connect there again", "meter")
 		b.looksAt(w, "stop-cluster")
 		b.clicks("n2")
 		b.sees("Cluster west", "Not safe to stop", "still takes the devices")
@@ -167,8 +167,14 @@ func TestStopCheck(t *testing.T) {
 		b.sees("Safe to stop\n")
 
 		b.intercepts("stop-check", held)
-		s.setDraining("west", "n2", false) // by somebody else
-		b.seesNot("Safe to stop\n")
+		s.assign("other-"+w.name, "west") // by somebody else
+		b.until("the end of the old answer", func(text string) bool {
+			return strings.Contains(text, "Something has changed") || strings.Contains(text, "Checking what still waits")
+		})
+		if strings.Contains(b.text(), "Safe to stop\n") {
+			t.Error("an outdated answer counts as safe")
+		}
+		s.setDraining("west", "n2", false)
 	}
 }
 

@@ -54,8 +54,7 @@ export const get = (path, query, options) => call('GET', path, { ...options, que
 // call sends a request and returns the decoded answer. options: query, body (sent as JSON), text with type (sent as it is), version (for If-Match), create (there must be none), signal,
 // seconds (how long to wait for the answer).
 export async function call(method, path, options = {}) {
-  const limit = options.seconds ? AbortSignal.timeout(options.seconds * 1000) : null
-  const answer = await send(method, path, { ...options, signal: AbortSignal.any([options.signal, limit].filter(Boolean)) })
+  const answer = await send(method, path, options)
   const text = await answer.text().catch(lost)
   return text ? JSON.parse(text) : null
 }
@@ -65,9 +64,10 @@ export async function call(method, path, options = {}) {
  * @param {string} method
  * @param {string} path
  * @param {{query?: object, body?: unknown, text?: BodyInit, type?: string, version?: number, create?: boolean,
- *   signal?: AbortSignal, headers?: object}} [options]
+ *   signal?: AbortSignal, seconds?: number, headers?: object}} [options]
  */
-export async function send(method, path, { query, body, text, type, version, create, signal, headers } = {}) {
+export async function send(method, path, { query, body, text, type, version, create, signal, seconds, headers } = {}) {
+  if (seconds) signal = AbortSignal.any([signal, AbortSignal.timeout(seconds * 1000)].filter(Boolean))
   const q = new URLSearchParams()
   for (const [name, value] of Object.entries(query || {})) {
     if (value !== undefined && value !== null && value !== '' && value !== false) q.set(name, value)

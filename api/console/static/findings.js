@@ -43,5 +43,6 @@ function showExamples({ message, examples = [], count: all }) {
 
 /** @param {string} remedy has commands in quotes */
 function markCommands(remedy) {
-  return remedy.split(/"(turnout [^"]*)"/).map((part, i) => i % 2 ? h('code', part) : part)
+  const keepWords = (/** @type {string} */ command) => command.split(/( )/).map(word => word === ' ' ? word : h('span', word))
+  return remedy.split(/"(turnout [^"]*)"/).map((part, i) => i % 2 ? h('code', keepWords(part)) : part)
 }

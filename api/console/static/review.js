@@ -135,7 +135,7 @@ export class Review {
       this.setButton(label, !this.override?.checked)
     } }) : null
     this.element.replaceChildren(...[ // replace would keep an equal checkbox with its tick
-      refused && h('p', h('b', 'Nothing was changed. The gateway found this when it made the change:')),
+      refused && h('p', h('b', 'Nothing was changed, because a finding now blocks the change.')),
       unknown && [showUnknown(unknown), h('div', { class: 'actions' }, button('Check again', this.options.retry))],
       assessment && [showRelocations(assessment.relocations),
         showFindings(assessment.findings) || !confirm && h('p', status('ok', 'No findings.'))],

@@ -77,6 +77,10 @@ export async function open(page, { cluster: name }) {
     })
   }
 
-  follow({ type: 'node,change' }, page.soon(load))
+  const reload = page.soon(load)
+  follow({ type: 'node,change' }, event => {
+    stop.noteEvent(event)
+    reload()
+  })
   await page.every(5, load)
 }

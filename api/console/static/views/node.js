@@ -47,7 +47,11 @@ export async function open(page, { cluster, node: name }) {
     stop.update([list.items.map((/** @type {Node} */ n) => [n.name, n.state, n.draining]), connected > 0, counts.partial])
   }
 
-  follow({ type: 'node,change' }, page.soon(load))
+  const reload = page.soon(load)
+  follow({ type: 'node,change' }, (/** @type {{change?: {id: number}}} */ event) => {
+    stop.noteEvent(event)
+    reload()
+  })
   await page.every(5, load)
 }
 
