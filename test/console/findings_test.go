@@ -116,7 +116,7 @@ func TestDrainWithFindings(t *testing.T) {
 		b := newBrowser(t, s.ctx, s.fleet.Gateways()[0].URL(), w)
 		b.open("/clusters/west")
 		b.clicks("Drain n1")
-		b.sees("2 devices will go to another node of west", "2 devices will lose any subscriptions",
+		b.sees("2 devices would go to another node of west", "2 devices will lose any subscriptions",
 			"Remedy: turnout cluster set west --carry-sessions carries them")
 		b.looksAt(w, "drain")
 		b.clicks(`"pump\u202egnp.exe"`)
@@ -153,7 +153,7 @@ func TestStopCheck(t *testing.T) {
 		b.clicks("n2")
 		b.sees("Cluster west", "Not safe to stop", "still takes the devices")
 		b.clicks("Drain n2")
-		b.sees("No findings")
+		b.sees("Nothing would be lost")
 		b.clicks("Drain")
 		b.sees("Safe to stop\n")
 		b.looksAt(w, "stop-safe")
@@ -197,13 +197,13 @@ func TestBlockedRemoval(t *testing.T) {
 			b.clicks("Remove")
 		} else {
 			b.clicks("Remove")
-			b.sees("No findings")
+			b.sees("Nothing would be lost")
 			strand()
 			b.clicks("Remove")
 			b.sees("Nothing was changed")
 			label = "Remove all the same"
 		}
-		b.sees("loss, blocks the change", "their messages will be lost", evil+w.name)
+		b.sees("loss, needs force", "their messages will be lost", evil+w.name)
 		b.looksAt(w, "blocked")
 		b.clicks(label)
 		if focus := b.runs(`document.activeElement.type`); focus != "checkbox" {
@@ -259,7 +259,7 @@ func TestHarmlessChange(t *testing.T) {
 			enter()
 			b.sees("The effect of this change is unknown")
 			b.looksAt(w, "unknown")
-			if expect(w.width + 1); strings.Contains(b.text(), "No findings") {
+			if expect(w.width + 1); strings.Contains(b.text(), "Nothing would be lost") {
 				t.Errorf("%s counts as no findings", failure)
 			}
 			if i < 2 {
@@ -290,7 +290,7 @@ func TestFindingsOfOtherChanges(t *testing.T) {
 	seesLoss := func(name string) {
 		t.Helper()
 		const loss = "1 device will lose any subscriptions"
-		b.sees("1 device will go from west to east", loss)
+		b.sees("1 device would go from west to east", loss)
 		if b.looksAt(desktop, name); strings.Count(b.text(), loss) != 1 {
 			t.Errorf("the finding is repeated:\n%s", b.text())
 		}

@@ -93,6 +93,7 @@ export async function send(method, path, { query, body, text, type, version, cre
   throw problem
 }
 
+/** @returns {never} */
 function lost(error) {
   if (error.name === 'AbortError') throw error
   if (error.name === 'TimeoutError') throw new Problem(0, { detail: 'the gateway did not answer in time', code: 'timeout' })

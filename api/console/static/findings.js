@@ -12,7 +12,7 @@ import { deviceLink, sentence, status } from './ui.js'
 
 /** @param {Relocation[]} [relocations] */
 export function showRelocations(relocations = []) {
-  const describe = (/** @type {Relocation} */ r) => `${count(r.devices, 'device')} will go ` +
+  const describe = (/** @type {Relocation} */ r) => `${count(r.devices, 'device')} would go ` +
     (r.from === r.to ? `to another node of ${r.to}.` : `from ${r.from} to ${r.to}.`)
   return relocations.length ? h('ul', { 'aria-label': 'What changes place' }, relocations.map(r => h('li', describe(r)))) : null
 }
@@ -26,7 +26,7 @@ export function showFindings(findings) {
 function showFinding(f) {
   const grave = f.blocks || f.severity === 'loss'
   return h('li', { class: grave ? 'bad' : null },
-    status(grave ? 'bad' : 'warn', f.severity + (f.blocks ? ', blocks the change' : '')),
+    status(grave ? 'bad' : 'warn', f.severity + (f.blocks ? ', needs force' : '')),
     h('p', sentence(f.message)), showExamples(f), f.remedy && h('p', { class: 'muted' }, 'Remedy: ', markCommands(f.remedy)))
 }
 

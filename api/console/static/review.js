@@ -138,7 +138,7 @@ export class Review {
       refused && h('p', h('b', 'Nothing was changed, because a finding now blocks the change.')),
       unknown && [showUnknown(unknown), h('div', { class: 'actions' }, button('Check again', this.options.retry))],
       assessment && [showRelocations(assessment.relocations),
-        showFindings(assessment.findings) || !confirm && h('p', status('ok', 'No findings.'))],
+        showFindings(assessment.findings) || !confirm && h('p', status('ok', 'Nothing would be lost.'))],
       blocks && h('div', { class: 'field check' }, this.override, h('label', { for: id }, 'Do it anyway (force)')),
     ].flat().filter(Boolean))
     this.setButton(label, blocks)
