@@ -55,6 +55,11 @@ func (t *Tally) countWaiting(h *fsm.Holding, left fsm.Place, p *path) {
 func (t *Tally) reportSessions(ctx context.Context) {
 	channels := map[fsm.ClusterID]fsm.Place{} // one broker of each cluster between which retained messages are copied
 	for p, n := range t.paths {
+		if n.mayBeLeft && p.to.obstacle == routed && (n.fate == fateUnchanged || n.fate == fateCarried) {
+			w := t.wordLeft(p.was.Place, false)
+			w.after += " if they connect there before the change reaches them"
+			t.report.add(w, n.devices)
+		}
 		switch {
 		case n.fate == fateLeft && p.to.obstacle == routed:
 			t.report.add(t.wordLeft(p.session, p.untracked), n.devices)

@@ -53,6 +53,7 @@ const (
 type pathCount struct {
 	fate       fate
 	wasDue     bool // the session had yet to follow an earlier change
+	mayBeLeft  bool // it would stay behind if it followed that change first
 	relocates  bool
 	seesTopics bool // other topics may reach the devices differently
 
@@ -186,10 +187,13 @@ func (t *Tally) judgePath(p *path) *pathCount {
 		t.noteArrival(p.to.Place)
 	}
 	n.seesTopics = t.seesTopics(p)
+	n.wasDue = connected && !t.before.topo.SharesSessions(p.session, p.was.Place)
+	if was := p.was.Place; n.wasDue && changes && t.before.canCarry(p.session, was.Cluster) {
+		n.mayBeLeft = t.isKept(was) && !t.after.canCarry(was, was.Cluster)
+	}
 	if !connected || arrives {
 		return n
 	}
-	n.wasDue = !t.before.topo.SharesSessions(p.session, p.was.Place)
 	switch could := t.before.canCarry(p.session, p.was.Cluster); {
 	case !p.untracked && t.after.canCarry(p.session, p.was.Cluster):
 		if changes && p.to.Cluster != 0 {
