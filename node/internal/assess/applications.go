@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -77,6 +78,12 @@ func (a *application) asGroup() group { return groupOf(a.id.ClientID) }
 
 // subscribes reports whether brokers queue messages for the application.
 func (a *application) subscribes() bool { return a.record != nil && len(a.record.Filters) > 0 }
+
+func (a *application) isInGroup() bool {
+	return a.subscribes() && slices.ContainsFunc(a.record.Filters, func(f fsm.ApplicationFilter) bool {
+		return strings.HasPrefix(f.Filter, "$share/")
+	})
+}
 
 // hasQueueAt reports whether messages may wait for the application at a leg. Only a connection can prove that none do.
 func (a *application) hasQueueAt(topo *fsm.Topology, leg fsm.Leg) bool {
@@ -224,6 +231,9 @@ func (t *Tally) reportRemovedApplication(ctx context.Context, id fsm.Application
 			t.report.add(ofApplications(applicationQueue, "messages for",
 				"may wait at the brokers, and no other member of a $share group will get them",
 				"connect the application first, and let it catch up"), a.asGroup())
+		} else if a.id == id && a.live != nil && a.isInGroup() {
+			t.report.add(ofApplications(applicationQueue, "the messages that are on their way to",
+				"will be lost to the $share group", "let the application unsubscribe and finish its messages first"), a.asGroup())
 		}
 		// The removal itself reports what really stays.
 		if predict := t.assessor.o.PredictRemoval; a.id == id && a.live == nil && t.DryRun && predict != nil {

@@ -315,6 +315,15 @@ func TestFindingsAboutApplications(t *testing.T) {
 			w.connectApplication("west")
 			return w.putCluster("west", func(s *fsm.ClusterSpec) { s.Standby = "east" })
 		}, "", "application_reach 4"},
+		{"remove a connected one", func(w *world) fsm.Command {
+			w.connectApplication("*")
+			return &fsm.RemoveApplication{ID: billing}
+		}, "", ""},
+		{"remove a working member of a group", func(w *world) fsm.Command {
+			w.connectApplication("*")
+			w.editApplication(func(a *fsm.Application) { a.Filters[0].Filter = "$share/g/devices/+/up" })
+			return &fsm.RemoveApplication{ID: billing}
+		}, "", "application_queue 1 billing"},
 		{"remove an absent one", func(w *world) fsm.Command {
 			w.leaveApplication("*")
 			return &fsm.RemoveApplication{ID: billing}
@@ -404,4 +413,12 @@ func TestFindingsOfARestore(t *testing.T) {
 	}
 	w.wake("north", "n1", "a")
 	checkAssessment(t, restore(), "2 north>west", "sessions_abandoned! 1 b; devices_stranded 1; sessions_left 1 a")
+}
+
+// The device may be connected in east already, with its carry under way.
+func TestASessionOnItsWayToAClusterThatCarriesNone(t *testing.T) {
+	w := newWorld(t)
+	w.write(w.putCluster("east", withoutCarrying))
+	w.Assign("a", "east")
+	checkAssessment(t, w.assess(assign("a", "west")), "1 east>west", "sessions_left 1 a")
 }
