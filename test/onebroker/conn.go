@@ -14,15 +14,17 @@ import (
 
 // The first bytes of MQTT packets, and the properties that the clients send.
 const (
-	packetConnect    = 0x10
-	packetConnack    = 0x20
-	packetPublish    = 0x30
-	packetPuback     = 0x40
-	packetSubscribe  = 0x82
-	packetSuback     = 0x90
-	packetPingreq    = 0xC0
-	packetPingresp   = 0xD0
-	packetDisconnect = 0xE0
+	packetConnect     = 0x10
+	packetConnack     = 0x20
+	packetPublish     = 0x30
+	packetPuback      = 0x40
+	packetSubscribe   = 0x82
+	packetSuback      = 0x90
+	packetUnsubscribe = 0xA2
+	packetUnsuback    = 0xB0
+	packetPingreq     = 0xC0
+	packetPingresp    = 0xD0
+	packetDisconnect  = 0xE0
 
 	propertyMessageExpiry = 0x02
 	propertySessionExpiry = 0x11
@@ -150,7 +152,7 @@ func (c *conn) readPackets(in *bufio.Reader) {
 		switch first & 0xF0 {
 		case packetPublish:
 			c.readPublish(first, body)
-		case packetPuback, packetSuback:
+		case packetPuback, packetSuback, packetUnsuback:
 			c.readAnswer(first, body)
 		case packetPingresp:
 			if len(c.pings) > 0 {
@@ -197,7 +199,7 @@ func (c *conn) readPublish(first byte, body []byte) {
 
 func (c *conn) readAnswer(first byte, body []byte) {
 	id, codes := binary.BigEndian.Uint16(body), body[2:min(3, len(body))]
-	if first == packetSuback {
+	if first != packetPuback {
 		codes = c.skipProperties(body[2:])
 	}
 	var err error
@@ -246,6 +248,18 @@ func (c *conn) subscribe(filters ...string) <-chan error {
 		b = append(appendText(b, f), 1)
 	}
 	c.write(packetSubscribe, b)
+	return answer
+}
+
+func (c *conn) unsubscribe(filters ...string) <-chan error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	answer := make(chan error, 1)
+	b := c.appendProperties(c.expectAnswer(nil, answer), 0, 0)
+	for _, f := range filters {
+		b = appendText(b, f)
+	}
+	c.write(packetUnsubscribe, b)
 	return answer
 }
 

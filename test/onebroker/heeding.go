@@ -149,7 +149,7 @@ func (o *operator) applyRemedies(ctx context.Context, risks []client.Finding) bo
 		r, o.uncarried = editCluster(o.uncarried, func(spec *client.ClusterSpec) { spec.CarrySessions = true }), ""
 	default:
 		return len(risks) > 0 && !slices.ContainsFunc(risks, func(f client.Finding) bool {
-			return !slices.Contains(passingKinds, f.Kind) || slices.ContainsFunc(f.Examples, func(id string) bool { return o.asleep[id] })
+			return !slices.Contains(passingKinds, f.Kind) || slices.ContainsFunc(f.Examples, o.endsAsleep)
 		})
 	}
 	outcome := o.take(ctx, Step{Do: remedy}, func(ctx context.Context, api *client.Client, w client.WriteOptions) (*client.Assessment, error) {
@@ -182,14 +182,16 @@ func (o *operator) isHarmless(step Step) bool {
 	case step.Do == Remove || step.Do == Retire || step.Do == Evacuate:
 		return allAreThere(false)
 	}
-	return slices.Contains([]Action{Move, Revert, Assign, Rule, Apply, Drain, AddNode, Rebalance, Dismiss}, step.Do)
+	return slices.Contains([]Action{Move, Revert, Assign, Rule, Apply, Drain, AddNode, Rebalance}, step.Do)
+}
+
+// endsAsleep reports whether a client is away when the round ends.
+func (o *operator) endsAsleep(id string) bool {
+	return o.asleep[id] || slices.ContainsFunc(selectSteps(o.round, Sleep, Die, Nap, GiveUp), func(s Step) bool { return s.Who == id })
 }
 
 // isThere reports whether a client is connected from before a step until the round ends.
 func (o *operator) isThere(id string, step Step) bool {
-	i := slices.IndexFunc(o.round, func(s Step) bool { return s.Who == id && slices.Contains(connectionSteps, s.Do) })
-	if i < 0 || o.side.clients[id].dismissed {
-		return !o.asleep[id]
-	}
-	return step.Late && (o.round[i].Do == Wake || o.round[i].Do == Ask)
+	wakes := slices.ContainsFunc(selectSteps(o.round, Wake, Ask), func(s Step) bool { return s.Who == id })
+	return !o.endsAsleep(id) && (step.Late || !wakes)
 }

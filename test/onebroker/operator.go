@@ -227,22 +227,27 @@ func (o *operator) addNode(ctx context.Context, step Step) (Outcome, error) {
 	})
 }
 
-// dismiss removes an application. One that is connected keeps working until Turnout disconnects it.
+// dismiss removes an application. One that is connected keeps working until Turnout disconnects it. A heeding operator
+// lets it unsubscribe and finish its messages first, if the dry run says that they would be lost.
 func (o *operator) dismiss(ctx context.Context, step Step) (Outcome, error) {
 	p := o.side.clients[step.Who]
 	if p == nil {
 		return Idle, nil
 	}
-	var last *conn
 	wasAwake, remove := p.isAwake(), removeApplication(p.ID)
-	outcome := o.take(ctx, step, func(ctx context.Context, api *client.Client, w client.WriteOptions) (*client.Assessment, error) {
-		if !w.DryRun && last == nil {
-			last = p.stopReconnecting()
+	last, outcome := p.stopReconnecting(), Done
+	if o.history.Heeds && last != nil {
+		if findings, _ := o.runDry(ctx, step, remove, false); hasKind(findings, "application_queue") {
+			p.subscribed = false
+			outcome = judgeSuccess(last.await(ctx, last.unsubscribe(p.Filters...), applicationTimeout) == nil && last.flush(ctx) == nil)
+			o.Count(remedy, outcome)
 		}
-		return remove(ctx, api, w)
-	})
+	}
+	if outcome == Done {
+		outcome = o.take(ctx, step, remove)
+	}
 	if last != nil {
-		_ = last.disconnect(ctx, applicationTimeout) // Turnout has closed it, unless it refused
+		_ = last.disconnect(ctx, applicationTimeout) // Turnout has closed it, unless the application stays
 		p.endAttempt(Broken)
 	}
 	if p.dismissed = outcome.isTaken(); wasAwake {
