@@ -78,6 +78,12 @@ func (g *generator) takePlotStep() (do Action) {
 func (g *generator) planPresence(do Action) map[string]bool {
 	awake := map[string]bool{}
 	switch {
+	case do == AddNode && g.Heeds && g.plans(Restore): // or the operator would not get to the restore
+		for _, c := range g.Clients {
+			if c.Application {
+				awake[c.ID] = true
+			}
+		}
 	case (do == AddNode || do == Drain) && !g.chance(4):
 		awake["billing"] = false
 	case do == Dismiss:
