@@ -149,8 +149,8 @@ func removeApplication(clientID string) request {
 			return nil, cmp.Or(err, errNothingToDo)
 		}
 		res, err := api.RemoveApplication(ctx, list.Items[i].ID, w)
-		if !w.DryRun && hasCode(err, client.CodeUnreachable) { // the record is gone, and a killed gateway did not confirm
-			err = nil
+		if !w.DryRun && hasCode(err, client.CodeUnreachable) {
+			err = nil // the record is gone, and a killed gateway did not confirm
 		}
 		return res.Assessment, err
 	}
@@ -166,7 +166,8 @@ func (o *operator) restoreBackup(backup []byte) request {
 		restore := func(api *client.Client) (err error) {
 			ctx, cancel := context.WithTimeout(ctx, applicationTimeout)
 			defer cancel()
-			res, err = api.RestoreSnapshot(ctx, bytes.NewReader(backup), client.RestoreOptions{DryRun: w.DryRun, Force: w.Force})
+			options := client.RestoreOptions{DryRun: w.DryRun, Force: w.Force}
+			res, err = api.RestoreSnapshot(ctx, bytes.NewReader(backup), options)
 			return err
 		}
 		err := restore(api)
@@ -174,7 +175,8 @@ func (o *operator) restoreBackup(backup []byte) request {
 			if !isUnanswered(err) && !hasCode(err, client.CodeNotLeader) {
 				break
 			}
-			if next := o.call(name, restore); !hasCode(next, client.CodeNotLeader) { // a silent leader may have restored
+			// A silent leader may have restored, so the answer of a follower does not replace its error.
+			if next := o.call(name, restore); !hasCode(next, client.CodeNotLeader) {
 				err = next
 			}
 		}

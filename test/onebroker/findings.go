@@ -20,7 +20,9 @@ type claims map[*Warning][]string
 
 // hasWarning reports whether a warning of one of some kinds meets a condition.
 func (e evidence) hasWarning(meets func(*Warning) bool, kinds ...string) bool {
-	return slices.ContainsFunc(e.record.Warnings, func(w *Warning) bool { return slices.Contains(kinds, w.Kind) && meets(w) })
+	return slices.ContainsFunc(e.record.Warnings, func(w *Warning) bool {
+		return slices.Contains(kinds, w.Kind) && meets(w)
+	})
 }
 
 // countsDevice reports whether a finding names a device, or counts one more than it has excused. Ask this last.
@@ -85,7 +87,8 @@ func (e evidence) wasLeftAtBroker() bool {
 		c := e.findConnection(device, func(c *Connection) bool {
 			return c.Began.Before(w.Done) && (c.Ended.IsZero() || c.Ended.After(w.Shown))
 		})
-		if c == nil || !toDevice && (e.sent == nil || e.sent.Round < w.Round) || !e.cameBefore(e.findReturn(device, w, w.Shown), w) {
+		if c == nil || !toDevice && (e.sent == nil || e.sent.Round < w.Round) ||
+			!e.cameBefore(e.findReturn(device, w, w.Shown), w) {
 			return false
 		}
 		if w.Kind == "gateways_silent" { // the finding stands for the devices of those gateways
@@ -95,7 +98,8 @@ func (e evidence) wasLeftAtBroker() bool {
 	}
 	return toDevice && e.hasWarning(leftBehind, sessionKinds...) ||
 		e.Kind == WrongRetained && e.hasWarning(leftBehind, "retained_waiting") ||
-		e.hasWarning(stranded, "devices_stranded", "devices_connected", "gateways_silent") || e.hadUnknownSubscriptions()
+		e.hasWarning(stranded, "devices_stranded", "devices_connected", "gateways_silent") ||
+		e.hadUnknownSubscriptions()
 }
 
 // cameBefore reports whether a difference is only about the time until a device had returned after a step. back is nil
@@ -121,7 +125,8 @@ func (e evidence) cameBefore(back *Connection, w *Warning) bool {
 
 // missedGroupMessage covers a device in a cluster to which messages on other topics do not go.
 func (e evidence) missedGroupMessage() bool {
-	return e.Kind == Lost && !e.client.Application && strings.HasPrefix(e.Topic, "groups/") && e.hasWarning(func(w *Warning) bool {
+	toGroup := !e.client.Application && strings.HasPrefix(e.Topic, "groups/")
+	return e.Kind == Lost && toGroup && e.hasWarning(func(w *Warning) bool {
 		return e.sent.Answered.After(w.Shown) && e.countsDevice(w, e.Client)
 	}, "group_topics", "group_topics_unknown")
 }

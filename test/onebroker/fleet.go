@@ -88,7 +88,8 @@ func (f *fleet) configureGateways() (err error) {
 	var join []string
 	for _, name := range gatewayNames {
 		f.gateways[name] = &gateway{
-			devices: address(), applications: address(), narrow: address(), api: address(), peer: address(), gossip: address(),
+			devices: address(), applications: address(), narrow: address(),
+			api: address(), peer: address(), gossip: address(),
 		}
 		join = append(join, `"`+f.gateways[name].gossip+`"`)
 	}
@@ -116,7 +117,8 @@ api: {address: %q}
 peer: {address: %q, advertise: %q, gossip_address: %q, join: [%s], expect: 3}
 upstream: {allow: ["127.0.0.0/8"]}
 `, name, filepath.Join(f.Dir, name), map[bool]string{false: "info", true: "debug"}[f.Verbose],
-			g.devices, g.applications, g.narrow, clusters[0], g.api, g.peer, advertise, g.gossip, strings.Join(join, ", "))
+			g.devices, g.applications, g.narrow, clusters[0],
+			g.api, g.peer, advertise, g.gossip, strings.Join(join, ", "))
 	}
 	return writeFiles(f.Dir, files)
 }
@@ -135,7 +137,8 @@ func (f *fleet) identifyCaller(to string, first []byte) (string, bool) {
 func (f *fleet) addClusters(ctx context.Context) error {
 	var lines []string
 	for _, cluster := range clusters {
-		line := fmt.Sprintf("cluster add %s --carry-sessions=%t", cluster, !f.history.LateCarrying && f.history.Uncarried != cluster)
+		carries := !f.history.LateCarrying && f.history.Uncarried != cluster
+		line := fmt.Sprintf("cluster add %s --carry-sessions=%t", cluster, carries)
 		if e, ok := f.brokers[cluster[:1]+"1"].(*emqx); ok {
 			node, err := e.findNodeName(ctx)
 			if err != nil {
@@ -236,7 +239,8 @@ func (g *gateway) signal(s syscall.Signal) {
 func (g *gateway) kill() {
 	g.signal(syscall.SIGKILL)
 	_ = harness.Eventually(context.Background(), "free ports", func() (bool, string) { // or the next start says so
-		return !slices.ContainsFunc([]string{g.devices, g.applications, g.narrow, g.api, g.peer, g.gossip}, func(address string) bool {
+		addresses := []string{g.devices, g.applications, g.narrow, g.api, g.peer, g.gossip}
+		return !slices.ContainsFunc(addresses, func(address string) bool {
 			listener, err := net.Listen("tcp", address)
 			return err != nil || listener.Close() != nil
 		}), ""

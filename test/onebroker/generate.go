@@ -172,7 +172,8 @@ func (g *generator) planRound() []Step {
 		if awake, matters := presence[c.ID]; matters {
 			steps = append(steps, g.planState(c, awake)...)
 		} else {
-			steps = append(steps, g.planConnection(c, len(steps) > 0 && !slices.Contains(connectionSteps, steps[0].Do))...)
+			duringFault := len(steps) > 0 && !slices.Contains(connectionSteps, steps[0].Do)
+			steps = append(steps, g.planConnection(c, duringFault)...)
 		}
 	}
 	switch {

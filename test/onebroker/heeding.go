@@ -32,13 +32,15 @@ const (
 
 // passingKinds are findings whose remedy is to wait, unless they name a client that stays away.
 var passingKinds = []string{
-	"gateways_silent", "channel_untested", "devices_connected", "sessions_waiting", "sessions_abandoned", "retained_waiting",
-	"application_queue",
+	"gateways_silent", "channel_untested", "devices_connected", "sessions_waiting", "sessions_abandoned",
+	"retained_waiting", "application_queue",
 }
 
 // selectRisks returns the findings that stop a heeding operator.
 func selectRisks(all []client.Finding) []client.Finding {
-	return slices.DeleteFunc(slices.Clone(all), func(f client.Finding) bool { return f.Severity == client.SeverityWarning })
+	return slices.DeleteFunc(slices.Clone(all), func(f client.Finding) bool {
+		return f.Severity == client.SeverityWarning
+	})
 }
 
 func hasKind(all []client.Finding, kind string) bool {
@@ -84,7 +86,8 @@ func (o *operator) take(ctx context.Context, step Step, r request) Outcome {
 	o.follow(ctx, step)
 	o.side.note(func(r *Record, round int) {
 		for _, f := range risks {
-			r.Warnings = append(r.Warnings, &Warning{Finding: f, Step: step, Round: round, Shown: shown, Done: time.Now()})
+			warning := &Warning{Finding: f, Step: step, Round: round, Shown: shown, Done: time.Now()}
+			r.Warnings = append(r.Warnings, warning)
 		}
 	})
 	return Risked
@@ -152,10 +155,11 @@ func (o *operator) applyRemedies(ctx context.Context, risks []client.Finding) bo
 			return !slices.Contains(passingKinds, f.Kind) || slices.ContainsFunc(f.Examples, o.endsAsleep)
 		})
 	}
-	outcome := o.take(ctx, Step{Do: remedy}, func(ctx context.Context, api *client.Client, w client.WriteOptions) (*client.Assessment, error) {
+	everywhere := func(ctx context.Context, api *client.Client, w client.WriteOptions) (*client.Assessment, error) {
 		w.WaitAll = true
 		return r(ctx, api, w)
-	})
+	}
+	outcome := o.take(ctx, Step{Do: remedy}, everywhere)
 	o.Count(remedy, outcome)
 	return outcome == Done
 }
@@ -166,7 +170,9 @@ func (o *operator) isHarmless(step Step) bool {
 	o.side.note(func(r *Record, _ int) { wasWarned = len(r.Warnings) > 0 })
 	h := o.history
 	allAreThere := func(applications bool) bool {
-		return !slices.ContainsFunc(h.Clients, func(c Client) bool { return c.Application == applications && !o.isThere(c.ID, step) })
+		return !slices.ContainsFunc(h.Clients, func(c Client) bool {
+			return c.Application == applications && !o.isThere(c.ID, step)
+		})
 	}
 	isWholeFleet := h.Uncarried == "" && !h.BlindChannel && h.LateCarrying == h.Stated && !h.has(Confine) &&
 		!slices.ContainsFunc(h.Clients, func(c Client) bool { return c.Narrow })
@@ -185,13 +191,17 @@ func (o *operator) isHarmless(step Step) bool {
 	return slices.Contains([]Action{Move, Revert, Assign, Rule, Apply, Drain, AddNode, Rebalance}, step.Do)
 }
 
+// takesStep reports whether a client does one of some things in this round.
+func (o *operator) takesStep(id string, actions ...Action) bool {
+	return slices.ContainsFunc(selectSteps(o.round, actions...), func(s Step) bool { return s.Who == id })
+}
+
 // endsAsleep reports whether a client is away when the round ends.
 func (o *operator) endsAsleep(id string) bool {
-	return o.asleep[id] || slices.ContainsFunc(selectSteps(o.round, Sleep, Die, Nap, GiveUp), func(s Step) bool { return s.Who == id })
+	return o.asleep[id] || o.takesStep(id, Sleep, Die, Nap, GiveUp)
 }
 
 // isThere reports whether a client is connected from before a step until the round ends.
 func (o *operator) isThere(id string, step Step) bool {
-	wakes := slices.ContainsFunc(selectSteps(o.round, Wake, Ask), func(s Step) bool { return s.Who == id })
-	return !o.endsAsleep(id) && (step.Late || !wakes)
+	return !o.endsAsleep(id) && (step.Late || !o.takesStep(id, Wake, Ask))
 }

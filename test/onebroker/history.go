@@ -126,7 +126,8 @@ var (
 	publishSteps    = []Action{Publish, PublishQoS0, PublishExpiring, Retain, Delete}
 	removals        = []Action{Remove, Prune, Retire, Evacuate, Restore} // they can take a broker out of the tables
 	operatorSteps   = append([]Action{
-		Move, Revert, Assign, Rule, Apply, Drain, AddNode, Rebalance, Confine, Dismiss, Reapply, Reload, Backup, Upgrade,
+		Move, Revert, Assign, Rule, Apply, Drain, AddNode, Rebalance,
+		Confine, Dismiss, Reapply, Reload, Backup, Upgrade,
 	}, removals...)
 	gatewayFaults = []Action{KillGateway, FreezeGateway, StallGateway, CutGateway}
 	brokerFaults  = []Action{FreezeBroker, RestartBroker, StopBroker, EmptyBroker}

@@ -39,8 +39,7 @@ func (o *operator) beginRound(round []Step) {
 	o.through = gatewayNames[max(0, slices.IndexFunc(gatewayNames, func(name string) bool { return !isConcerned(name) }))]
 	o.round, o.asleep = round, map[string]bool{}
 	for id, p := range o.side.clients {
-		o.asleep[id] = p.dismissed ||
-			!p.isAwake() && !slices.ContainsFunc(selectSteps(round, connectionSteps...), func(s Step) bool { return s.Who == id })
+		o.asleep[id] = p.dismissed || !p.isAwake() && !o.takesStep(id, connectionSteps...)
 	}
 }
 
@@ -148,7 +147,8 @@ func (o *operator) follow(ctx context.Context, step Step) {
 		switch step.Do {
 		case Move, Revert, Rebalance:
 			moves, err := api.Moves(ctx)
-			return err == nil && (len(moves.Items) == 0 || !slices.Contains([]string{"waiting", "running", "reverting"}, moves.Items[0].State))
+			open := []string{"waiting", "running", "reverting"}
+			return err == nil && (len(moves.Items) == 0 || !slices.Contains(open, moves.Items[0].State))
 		case Drain:
 			check, err := api.CheckStop(ctx, clusters[0], step.Who)
 			return err == nil && !hasKind(check.Findings, "devices_connected")
@@ -215,11 +215,15 @@ func (o *operator) addNode(ctx context.Context, step Step) (Outcome, error) {
 	if b == nil {
 		return Idle, nil
 	}
-	outcome := o.take(ctx, step, editCluster(clusters[0], func(spec *client.ClusterSpec) { spec.Addresses[spareNode] = b.address() }))
+	add := func(spec *client.ClusterSpec) { spec.Addresses[spareNode] = b.address() }
+	outcome := o.take(ctx, step, editCluster(clusters[0], add))
+	if !outcome.isTaken() {
+		return outcome, nil
+	}
 	return outcome, harness.Eventually(ctx, "applications at the new node", func() (bool, string) {
 		seen := b.listClients(ctx)
 		for _, c := range o.history.Clients {
-			if outcome.isTaken() && c.Application && o.side.clients[c.ID].conn.Load() != nil && !slices.Contains(seen, c.ID) {
+			if c.Application && o.side.clients[c.ID].conn.Load() != nil && !slices.Contains(seen, c.ID) {
 				return false, c.ID
 			}
 		}
@@ -239,7 +243,8 @@ func (o *operator) dismiss(ctx context.Context, step Step) (Outcome, error) {
 	if o.history.Heeds && last != nil {
 		if findings, _ := o.runDry(ctx, step, remove, false); hasKind(findings, "application_queue") {
 			p.subscribed = false
-			outcome = judgeSuccess(last.await(ctx, last.unsubscribe(p.Filters...), applicationTimeout) == nil && last.flush(ctx) == nil)
+			err := last.await(ctx, last.unsubscribe(p.Filters...), applicationTimeout)
+			outcome = judgeSuccess(err == nil && last.flush(ctx) == nil)
 			o.Count(remedy, outcome)
 		}
 	}

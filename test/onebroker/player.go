@@ -87,7 +87,9 @@ func (p *player) endAttempt(ending Ending) {
 	var mayBeGone bool
 	p.side.note(func(r *Record, round int) {
 		p.attempt.Ending, p.attempt.Ended, p.attempt.EndRound = ending, time.Now(), round
-		mayBeGone = slices.ContainsFunc(r.Warnings, func(w *Warning) bool { return slices.Contains(sessionKinds, w.Kind) })
+		mayBeGone = slices.ContainsFunc(r.Warnings, func(w *Warning) bool {
+			return slices.Contains(sessionKinds, w.Kind)
+		})
 	})
 	// An attempt without a CONNACK may have made an empty session, where the old one was gone. One broker does that too.
 	if !p.attempt.Accepted && (mayBeGone || p.Session == Expiring || p.side.history.has(EmptyBroker)) {

@@ -13,7 +13,8 @@ const riskStream = 1892
 var (
 	clusterPlots = [][]Action{{Evacuate}, {Confine, Move}, {Dismiss}}
 	nodePlots    = [][]Action{
-		{Remove}, {Prune}, {Retire}, {Retire}, {AddNode, Drain}, {Backup, AddNode, Rebalance, Restore}, {Backup, Remove, Restore},
+		{Remove}, {Prune}, {Retire}, {Retire}, {AddNode, Drain},
+		{Backup, AddNode, Rebalance, Restore}, {Backup, Remove, Restore},
 	}
 )
 
@@ -107,5 +108,6 @@ func (g *generator) planState(c Client, awake bool) []Step {
 
 // isLate reports whether a step's findings would be outdated if a client came or left just after its dry run.
 func (g *generator) isLate(do Action) bool {
-	return g.risky && (g.Uncarried != "" || !slices.Contains([]Action{Move, Revert, Assign, Rule, Apply, Drain, Upgrade}, do))
+	carried := []Action{Move, Revert, Assign, Rule, Apply, Drain, Upgrade}
+	return g.risky && (g.Uncarried != "" || !slices.Contains(carried, do))
 }

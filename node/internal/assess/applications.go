@@ -120,7 +120,7 @@ func (t *Tally) reportApplications(ctx context.Context) {
 			if a.hasQueueAt(t.before.topo, leg) && !t.keepsBroker(&a, leg) {
 				w := ofApplications(applicationQueue, "messages for", fmt.Sprintf("may wait in %s, and will be lost",
 					describePlace(t.before.topo, fsm.Place(leg))), connectOrRemove)
-				// A connected application counts as behind at a broker that has stopped. After a drain, that proves nothing.
+				// A connected application is behind at any broker that has stopped. After a drain, that is no proof.
 				w.blocks = a.live == nil || !isDraining(t.before.topo, fsm.Place(leg))
 				t.report.add(w, a.asGroup())
 			}
@@ -233,7 +233,8 @@ func (t *Tally) reportRemovedApplication(ctx context.Context, id fsm.Application
 				"connect the application first, and let it catch up"), a.asGroup())
 		} else if a.id == id && a.live != nil && a.isInGroup() {
 			t.report.add(ofApplications(applicationQueue, "the messages that are on their way to",
-				"will be lost to the $share group", "let the application unsubscribe and finish its messages first"), a.asGroup())
+				"will be lost to the $share group",
+				"let the application unsubscribe and finish its messages first"), a.asGroup())
 		}
 		// The removal itself reports what really stays.
 		if predict := t.assessor.o.PredictRemoval; a.id == id && a.live == nil && t.DryRun && predict != nil {

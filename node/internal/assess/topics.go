@@ -44,7 +44,8 @@ func reaches(topo *fsm.Topology, cluster fsm.ClusterID) bool {
 func (t *Tally) cutsOffSession(p *path) bool {
 	before, after := t.before.topo, t.after.topo
 	return after.Settings.OtherTopics.Kind == fsm.OtherTopicsCluster && reaches(after, p.to.Cluster) &&
-		after.ClusterByID(p.session.Cluster) != nil && reaches(before, p.session.Cluster) && !reaches(after, p.session.Cluster)
+		after.ClusterByID(p.session.Cluster) != nil &&
+		reaches(before, p.session.Cluster) && !reaches(after, p.session.Cluster)
 }
 
 // findUnreached returns the cluster in which the devices of a path would miss other topics.
