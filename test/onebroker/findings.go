@@ -78,7 +78,7 @@ func (e evidence) wasLeftAtBroker() bool {
 	toDevice := device == e.Client || e.Kind == WrongRetained
 	leftBehind := func(w *Warning) bool {
 		after := w.Shown
-		if w.Kind == "sessions_abandoned" || w.Kind == "sessions_waiting" { // it may be at its new broker already
+		if w.Kind != "sessions_left" && w.Kind != "sessions_unrecorded" { // it may be at its new broker already
 			after = time.Time{}
 		}
 		return e.cameBefore(e.findReturn(device, w, after), w) && e.countsDevice(w, device)
@@ -97,7 +97,7 @@ func (e evidence) wasLeftAtBroker() bool {
 		return e.wasAtItsBroker(w, device) && e.countsDevice(w, device)
 	}
 	return toDevice && e.hasWarning(leftBehind, sessionKinds...) ||
-		e.Kind == WrongRetained && e.hasWarning(leftBehind, "retained_waiting") ||
+		e.Kind == WrongRetained && e.hasWarning(leftBehind, "retained_waiting", "retained_left") ||
 		e.hasWarning(stranded, "devices_stranded", "devices_connected", "gateways_silent") ||
 		e.hadUnknownSubscriptions()
 }

@@ -28,6 +28,8 @@ func TestExcusesAreAsNarrowAsTheirFindings(t *testing.T) {
 		sleeps       = ends(Left, 0)
 		early, late  = returns(1, 7, true), returns(1, 20, true)
 		left         = warns("sessions_left", 1, "", meter)
+		uncopied     = warns("retained_left", 1, "", meter)
+		writesEarly  = func(_ *History, r *Record) { r.Sent["new"].At = at(1, 0) }
 		stranded     = warns("devices_stranded", 1, "node west/w1")
 		queue        = warns("application_queue", 1, "in node west/w1", billing)
 		away         = warns("application_away", 1, "in node west/w1", billing)
@@ -54,6 +56,8 @@ func TestExcusesAreAsNarrowAsTheirFindings(t *testing.T) {
 		"a value stays behind":             {WrongRetained, excused, []change{left, finds(meter), late}},
 		"the value came later":             {WrongRetained, false, []change{left, finds(meter, "old"), early}},
 		"and the old one is found too":     {WrongRetained, excused, []change{left, finds(inspector, "new", "old"), early}},
+		"a value was not copied":           {WrongRetained, excused, []change{uncopied, finds(meter), writesEarly}},
+		"it was written later":             {WrongRetained, false, []change{uncopied, finds(meter)}},
 		"a queue is abandoned":             {Lost, excused, []change{warns("sessions_abandoned", 1, "", meter), loseA}},
 		"and the device is at home":        {Lost, false, []change{warns("sessions_abandoned", 1, "", meter), loseB}},
 		"a stranded device is not heard":   {Lost, excused, []change{stranded, loseUp2}},

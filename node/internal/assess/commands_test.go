@@ -422,3 +422,12 @@ func TestASessionOnItsWayToAClusterThatCarriesNone(t *testing.T) {
 	w.Assign("a", "east")
 	checkAssessment(t, w.assess(assign("a", "west")), "1 east>west", "sessions_left 1 a")
 }
+
+func TestRemovingABrokerWithUncopiedRetainedMessages(t *testing.T) {
+	w := newWorld(t)
+	w.carryAllEast()
+	w.note("a", fsm.SessionChange{Left: w.place("west", "w1"), Retained: fsm.RetainedCopied})
+	w.note("b", fsm.SessionChange{Left: w.place("west", "w1"), Retained: fsm.RetainedFailed})
+	checkAssessment(t, w.assess(w.putCluster("west", withNodes("w1"))), "", "")
+	checkAssessment(t, w.assess(&fsm.RemoveCluster{Name: "west"}), "", "retained_left 1 b")
+}

@@ -52,6 +52,23 @@ func (t *Tally) countWaiting(h *fsm.Holding, left fsm.Place, p *path) {
 	}
 }
 
+// hasUncopied reports whether a channel has tried to copy the retained messages of a former place, and left some.
+func hasUncopied(l fsm.LeftPlace) bool {
+	return l.Retained != 0 && l.Retained != fsm.RetainedNoChannel && !l.Retained.Complete()
+}
+
+// countUncopied counts a device if the tables would forget a former place that still has its retained messages.
+func (t *Tally) countUncopied(h *fsm.Holding, left fsm.Place, p *path) {
+	was, _ := t.before.topo.ResolvePlace(left)
+	kept, _ := t.after.topo.ResolvePlace(left)
+	if was != nil && kept == nil && !t.after.isSameBroker(p.to.Place, t.before, left) {
+		t.report.add(ofDevices(retainedLeft, "will lose the retained messages that were not copied from "+
+			describePlace(t.before.topo, left), publishAgain), groupOf(strings.Clone(string(h.Key))))
+	}
+}
+
+const publishAgain = `"turnout move show" says why; a failed copy is repeated, and other values must be published again`
+
 func (t *Tally) reportSessions(ctx context.Context) {
 	channels := map[fsm.ClusterID]fsm.Place{} // one broker of each cluster between which retained messages are copied
 	for p, n := range t.paths {

@@ -21,7 +21,7 @@ type stopCheck struct {
 	vacated bool                // the devices have another home already
 	report  report
 
-	waiting, unrecorded, retained, pinned, expected group
+	waiting, unrecorded, retained, uncopied, pinned, expected group
 }
 
 // CheckStop says whether a node can be stopped without a loss, or with node 0 the whole cluster. The error is an
@@ -88,6 +88,9 @@ func (s *stopCheck) addDevice(h *fsm.Holding) {
 		s.unrecorded.add(key)
 	case s.stops(at) && !s.survives():
 		s.retained.add(key)
+	case !s.survives() &&
+		slices.ContainsFunc(h.Session.Left, func(l fsm.LeftPlace) bool { return hasUncopied(l) && s.stops(l.Place) }):
+		s.uncopied.add(key)
 	}
 	if s.nodes[h.Pin] && h.Pin != 0 {
 		s.pinned.add(key)
@@ -123,6 +126,7 @@ func (s *stopCheck) reportDevices() {
 	s.report.add(ofDevices(sessionsUnrecorded, "connected there last, and may have a session or retained messages there", wait),
 		s.unrecorded)
 	s.report.add(ofDevices(retainedWaiting, "connected there last, and may have retained messages there", wait), s.retained)
+	s.report.add(ofDevices(retainedWaiting, "may have retained messages there that were not copied", publishAgain), s.uncopied)
 	s.report.add(ofDevices(pinsHold, "will keep trying it because of a pin",
 		`pin them to another node with "turnout device pin KEY NODE"`), s.pinned)
 	s.report.add(ofDevices(devicesExpected, "will connect there again", s.vacate), s.expected)

@@ -40,6 +40,11 @@ func TestCheckStop(t *testing.T) {
 		}, "sessions_waiting 1 d; sessions_unrecorded 1 old"},
 		{"emptied", "w1", func(w *world) { emptyW1(w); w.connectApplication("*") }, ""},
 		{"a clean device has not moved", "w1", func(w *world) { w.visit("x", "west", "w1"); emptyW1(w) }, "retained_waiting 1 x"},
+		{"retained messages were not copied", "w1", func(w *world) {
+			emptyW1(w)
+			w.note("a", fsm.SessionChange{Left: w.place("west", "w1"), Retained: fsm.RetainedCopied})
+			w.note("b", fsm.SessionChange{Left: w.place("west", "w1"), Retained: fsm.RetainedUnlisted})
+		}, "retained_waiting 1 b"},
 		{"a carry has not ended", "w2", func(w *world) {
 			w.Write(drain("w2"))
 			w.carry("d", "west", "w1", fsm.CarryNotEmpty)

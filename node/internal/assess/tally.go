@@ -140,6 +140,8 @@ func (t *Tally) addPath(h *fsm.Holding, p path) {
 	for _, left := range h.Session.Left {
 		if left.Outcome.Waiting() {
 			t.countWaiting(h, left.Place, &p)
+		} else if hasUncopied(left) {
+			t.countUncopied(h, left.Place, &p)
 		}
 	}
 	n := t.paths[p]
