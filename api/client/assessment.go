@@ -32,9 +32,10 @@ type Finding struct {
 	Kind     string   `json:"kind" doc:"Stable code, for programs" example:"sessions_left"`
 	Severity string   `json:"severity" enum:"loss,warning,unknown"`
 	Blocks   bool     `json:"blocks,omitempty" doc:"The change is refused unless the request has force=true"`
-	Count    int      `json:"count" doc:"How many devices, applications or gateways the message is about"`
+	Count    int      `json:"count" doc:"How many of the unit the message is about"`
+	Unit     string   `json:"unit" enum:"device,application,gateway,cluster,broker"`
 	Message  string   `json:"message"`
-	Examples []string `json:"examples,omitempty" doc:"Up to five device keys, or names of applications or gateways"`
+	Examples []string `json:"examples,omitempty" doc:"Up to five keys or names of these"`
 	Remedy   string   `json:"remedy"`
 }
 

@@ -94,7 +94,7 @@ func describeStayingSessions(topo *fsm.Topology, record *fsm.Application, legs [
 		return nil
 	}
 	f := &client.Finding{
-		Kind: kindSessionsStay, Severity: client.SeverityWarning, Count: len(legs),
+		Kind: kindSessionsStay, Severity: client.SeverityWarning, Count: len(legs), Unit: "broker",
 		Remedy: "connect once to the application listener with its client ID, its credentials and a clean session",
 	}
 	effect, brokers := "go on queueing its messages", "1 broker"

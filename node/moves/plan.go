@@ -20,14 +20,13 @@ const maxAsked = 200_000
 
 // plan is what the records say about a move that has not started.
 type plan struct {
-	spec      fsm.MoveSpec
-	evenRing  bool // see fsm.StartMove
-	devices   int
-	leftOut   map[verdict]int
-	uncertain int
-	keys      []fsm.DeviceKey // those of the list that move
-	targets   map[proxy.Place]bool
-	tally     *assess.Tally
+	spec     fsm.MoveSpec
+	evenRing bool // see fsm.StartMove
+	devices  int
+	leftOut  map[verdict]int
+	keys     []fsm.DeviceKey // those of the list that move
+	targets  map[proxy.Place]bool
+	tally    *assess.Tally
 
 	asked, connected int
 	missing          []fsm.GatewayID
@@ -178,7 +177,7 @@ func (m *Moves) addBySessions(ctx context.Context, p *plan, s *selector, devices
 			p.connected++
 		}
 		if !states[i].RuleKnown && s.dependsOnSession(d) {
-			p.uncertain++
+			p.tally.AddUncertain(d.Key)
 		}
 	}
 	if len(missing) > len(p.missing) {
@@ -284,9 +283,6 @@ func (p *plan) warnings(topo *fsm.Topology, to *fsm.Cluster) (out []string) {
 		out = append(out, "the cluster gets the even hash ring: devices without a binding may get another node when they connect again")
 	} else if needsEvenRing(topo, &p.spec) {
 		out = append(out, "the cluster keeps its uneven hash ring; rebalance it again when all gateways are upgraded")
-	}
-	if p.uncertain > 0 {
-		out = append(out, fmt.Sprintf("%d of the devices may be led elsewhere by a routing rule, which depends on how they connect", p.uncertain))
 	}
 	if from := topo.Cluster(p.spec.From); from != nil && from.OnStandby {
 		switch standby := from.Spec.Standby; standby {

@@ -28,7 +28,7 @@ func TestPlan(t *testing.T) {
 		left      map[string]int
 		warning   string
 	}{
-		{"a cluster", client.MoveSpec{From: "west", To: "east"}, 1000 - 1 - 1 - 111, 89, map[string]int{"pinned": 1, "rule": 111}, "1 of the devices may be led elsewhere"},
+		{"a cluster", client.MoveSpec{From: "west", To: "east"}, 1000 - 1 - 1 - 111, 89, map[string]int{"pinned": 1, "rule": 111}, "1 device may be led elsewhere"},
 		{"a node", client.MoveSpec{From: "west", FromNode: "w2", To: "east"}, 0, 0, map[string]int{"pinned": 1}, ""},
 		{"a prefix", client.MoveSpec{From: "west", To: "east", Prefix: "dev-9"}, 111, 11, nil, ""},
 		{"a pattern", client.MoveSpec{From: "west", To: "east", Pattern: "*7"}, 89, 0, map[string]int{"rule": 11}, ""},

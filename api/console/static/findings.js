@@ -4,8 +4,8 @@ import { count, number } from './format.js'
 import { deviceLink, sentence, status } from './ui.js'
 
 /**
- * @typedef {{kind: string, severity: string, blocks?: boolean, count: number, message: string, examples?: string[],
- *   remedy: string}} Finding
+ * @typedef {{kind: string, severity: string, blocks?: boolean, count: number, unit: string, message: string,
+ *   examples?: string[], remedy: string}} Finding
  * @typedef {{from: string, to: string, devices: number}} Relocation
  * @typedef {{relocations?: Relocation[], findings: Finding[]}} Assessment
  */
@@ -31,12 +31,11 @@ function showFinding(f) {
 }
 
 /**
- * Links to the devices of a finding. The first number of a message has the noun that says what the examples are. A
- * message about applications, gateways or clusters names its examples itself.
+ * Links to the devices of a finding. A message about anything else names its examples itself.
  * @param {Finding} f
  */
-function showExamples({ message, examples = [], count: all }) {
-  if (!examples.length || !/^\D*\d+ devices?\b/.test(message)) return null
+function showExamples({ unit, examples = [], count: all }) {
+  if (!examples.length || unit !== 'device') return null
   return h('p', { class: 'examples' }, examples.map(key => deviceLink(key)),
     all > examples.length && h('span', { class: 'muted' }, `and ${number(all - examples.length)} more`))
 }

@@ -116,7 +116,8 @@ func (r report) listFindings() []client.Finding {
 			noun += " (" + quoteAll(g) + ")"
 		}
 		list = append(list, client.Finding{
-			Kind: w.code, Severity: w.severity, Blocks: w.blocks, Count: g.count, Examples: g.examples, Remedy: w.remedy,
+			Kind: w.code, Severity: w.severity, Blocks: w.blocks, Count: g.count, Unit: w.noun, Examples: g.examples,
+			Remedy:  w.remedy,
 			Message: strings.TrimSpace(fmt.Sprintf("%s %d %s %s", w.before, g.count, noun, w.after)),
 		})
 	}

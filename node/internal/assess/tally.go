@@ -87,6 +87,9 @@ func (t *Tally) AddMoved(h *fsm.Holding, to fsm.Place) {
 	})
 }
 
+// AddUncertain counts a moved device that a routing rule may lead elsewhere.
+func (t *Tally) AddUncertain(key fsm.DeviceKey) { t.uncertain.add(string(key)) }
+
 // AddChanged counts a device whose record is replaced. after is nil if the record is deleted.
 func (t *Tally) AddChanged(key fsm.DeviceKey, after *fsm.Device) {
 	recorded := t.assessor.o.Tables.VisitHoldings(key, func(h *fsm.Holding) bool {

@@ -205,7 +205,7 @@ func summarize(t *testing.T, findings []client.Finding) string {
 	t.Helper()
 	var parts []string
 	for _, f := range findings {
-		if f.Remedy == "" || f.Severity == "" || !strings.Contains(f.Message, fmt.Sprint(f.Count)) {
+		if f.Remedy == "" || f.Severity == "" || !strings.Contains(f.Message, fmt.Sprint(f.Count, " ", f.Unit)) {
 			t.Errorf("incomplete finding %+v", f)
 		}
 		if f.Blocks {
