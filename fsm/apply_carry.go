@@ -177,6 +177,7 @@ func (t *Topology) editSession(devices *deviceTable, c *SessionChange) (e sessio
 		}
 		s.noteLogin(c, t.SharesSessions(s.At, c.At))
 		t.switchSession(s, c.At, home)
+		t.followNode(s, c)
 		if s.Clean = c.Clean; s.Clean || !keeps {
 			s.clearSubscriptions(s.Clean && noted)
 		}
@@ -200,13 +201,21 @@ func (t *Topology) editSession(devices *deviceTable, c *SessionChange) (e sessio
 	return e, true
 }
 
+// followNode notes the node that has a persistent session, among nodes that share sessions. Such a session usually ends
+// with that node, so an operator must know it. Earlier levels note only the device's home.
+func (t *Topology) followNode(s *StoredSession, c *SessionChange) {
+	if cluster := t.byID[c.At.Cluster]; t.Features >= Level7 && c.Connect && !c.Clean && !cluster.Spec.NotSticky {
+		s.At = c.At
+	}
+}
+
 // switchSession makes to the place of a session.
 func (t *Topology) switchSession(s *StoredSession, to, home Place) {
 	switch {
 	case s.At.Cluster == 0:
 		s.At = to
 	case t.SharesSessions(s.At, to):
-		if s.At.Cluster != to.Cluster || to == home { // any other node that shares sessions is not worth a write
+		if s.At.Cluster != to.Cluster || to == home { // see followNode for the other nodes
 			s.At = to
 		}
 		if s.isDue() && t.SharesSessions(to, home) {
@@ -264,7 +273,8 @@ func (t *Topology) keepSessions(old, r *row, revert MoveID) {
 			if s.isDue() || !bound {
 				s.phase = phaseSettled
 			}
-			if bound || s.At.Cluster != home.Cluster {
+			repinned := slot == 0 && r.pin != old.pin && t.Features >= Level7 // the device has not connected there yet
+			if bound && !repinned || s.At.Cluster != home.Cluster {
 				s.At = home
 			}
 		case t.CarriesFrom(s.At.Cluster, was.Cluster):

@@ -184,6 +184,14 @@ func (t *Tables) CountCarried(move MoveID) (counts []CarryCount) {
 	return counts
 }
 
+// CountHeld returns how many devices have something to fetch from a cluster. Its removal needs force unless that is 0.
+func (t *Tables) CountHeld(cluster ClusterID) int {
+	x := t.rows.Load().sessions
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	return x.held[cluster]
+}
+
 // CountSubscriptionSets returns the number of distinct subscription sets, and their size in bytes.
 func (t *Tables) CountSubscriptionSets() (sets, bytes int) {
 	x := t.rows.Load().sessions

@@ -37,6 +37,7 @@ func (e *sessionEdit) editNotes(t *Topology, index *sessionIndex, slot int, c *S
 		*s = StoredSession{At: c.At, notesOnly: true}
 	}
 	if t.SharesSessions(s.At, c.At) {
+		t.followNode(s, c)
 		s.noteLogin(c, true)
 		e.changeSubscriptions(t, index, c)
 	}

@@ -15,6 +15,11 @@ type Holding struct {
 	entry StoredSession // as stored
 }
 
+// IsPersistent reports whether a gateway has seen the device with a persistent session.
+func (h *Holding) IsPersistent() bool {
+	return h.Noted.Cluster != 0 || h.Session.At.Cluster != 0 && !h.Session.Clean && !h.Session.Presumed
+}
+
 // FilterSet returns a number that is the same for devices whose noted filters differ only in their own names.
 func (h *Holding) FilterSet() uint64 { return uint64(h.entry.set) }
 
