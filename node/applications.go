@@ -95,6 +95,12 @@ func (n *Node) listApplications() (list []client.Application) {
 			if l.Behind {
 				a.Behind = append(a.Behind, l.Name)
 			}
+			if l.Unacknowledged {
+				a.Unacknowledged = append(a.Unacknowledged, l.Name)
+			}
+			if l.Problem != "" {
+				a.Missing = append(a.Missing, l.Name)
+			}
 			if name, known := topo.NameSessionNode(l.Leg, l.At); known {
 				a.Nodes = append(a.Nodes, name)
 			}

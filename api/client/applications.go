@@ -29,6 +29,9 @@ type Application struct {
 	Clusters []string `json:"clusters,omitempty" doc:"As its listener lists them; * stands for all"`
 	Behind   []string `json:"behind,omitempty" doc:"Legs whose brokers may still have queued messages for its connection"`
 	Nodes    []string `json:"nodes,omitempty" doc:"cluster/node that has its session, for each cluster whose nodes share sessions"`
+
+	Unacknowledged []string `json:"unacknowledged,omitempty" doc:"Legs with a message that its connection has yet to acknowledge"`
+	Missing        []string `json:"missing,omitempty" doc:"Legs that its connection misses now"`
 }
 
 // ApplicationConnection is the present connection of an application. Its counters start at 0.

@@ -33,7 +33,7 @@ type Finding struct {
 	Severity string   `json:"severity" enum:"loss,warning,unknown"`
 	Blocks   bool     `json:"blocks,omitempty" doc:"The change is refused unless the request has force=true"`
 	Count    int      `json:"count" doc:"How many of the unit the message is about"`
-	Unit     string   `json:"unit" enum:"device,application,gateway,cluster,broker"`
+	Unit     string   `json:"unit,omitempty" enum:"device,application,gateway,cluster,broker"`
 	Message  string   `json:"message"`
 	Examples []string `json:"examples,omitempty" doc:"Up to five keys or names of these"`
 	Remedy   string   `json:"remedy"`

@@ -37,11 +37,13 @@ func TestBehindUntilTheQueueIsWorkedOff(t *testing.T) {
 			link.expectAck(mqtt.PUBACK, uint16(n), 0)
 			sendNumbers(link, n+window, n+window)
 			wantEqual(t, "behind", w.findLeg("east").Behind, n > 30)
+			wantEqual(t, "unacknowledged", w.findLeg("east").Unacknowledged, true)
 		}
 		wantEqual(t, "behind at the other broker", w.findLeg("west").Behind, false)
 		takeNumbers(app, 101, 100+window)
 		pass(time.Second)
 		wantEqual(t, "behind after the last message", w.findLeg("east").Behind, false)
+		wantEqual(t, "unacknowledged after the last message", w.findLeg("east").Unacknowledged, false)
 
 		sendNumbers(link, 200, 200)
 		pass(10 * time.Second)

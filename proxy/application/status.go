@@ -38,6 +38,8 @@ type LegStatus struct {
 	Since      time.Time  // of the last connect or loss
 	Problem    string     // why the application misses messages of this broker now
 	Warning    string     // why it may have missed some before
+
+	Unacknowledged bool // the application has yet to acknowledge a message of this broker
 }
 
 // Statuses describes the connected applications, oldest first.
@@ -88,6 +90,7 @@ func (s *session) describe() Status {
 func (l *leg) describe() LegStatus {
 	status := LegStatus{Connected: l.link != nil, Subscribed: l.subscribed, Since: l.since, Warning: l.warning}
 	status.Behind, status.At = l.mayHoldMessages(), l.at
+	status.Unacknowledged = l.link != nil && l.link.probe.acked < l.link.probe.received
 	switch k := l.link; {
 	case k == nil:
 		status.Problem, status.Subscribed = l.failure, l.subscribed && l.session.expiry > 0

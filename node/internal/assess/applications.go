@@ -108,7 +108,7 @@ func (t *Tally) reportApplications(ctx context.Context) {
 		}
 	}
 	var list client.ApplicationList
-	if len(forgotten)+len(crossings) > 0 {
+	if len(forgotten)+len(crossings)+len(t.opened) > 0 {
 		list = t.assessor.listApplications(ctx, t.single && !t.DryRun)
 		running := slices.DeleteFunc(slices.Clone(list.Missing), func(id string) bool {
 			return !t.assessor.o.IsRunning(fsm.GatewayID(id))
@@ -118,23 +118,57 @@ func (t *Tally) reportApplications(ctx context.Context) {
 	for _, a := range joinApplications(t.before.topo, list) {
 		for _, leg := range forgotten {
 			if a.hasQueueAt(t.before.topo, leg) && !t.keepsBroker(&a, leg) {
-				w := ofApplications(applicationQueue, "messages for", fmt.Sprintf("may wait in %s, and will be lost",
-					describePlace(t.before.topo, fsm.Place(leg))), connectOrRemove)
-				// A connected application is behind at any broker that has stopped. After a drain, that is no proof.
-				w.blocks = a.live == nil || !isDraining(t.before.topo, fsm.Place(leg))
-				t.report.add(w, a.asGroup())
+				t.report.add(t.wordForgottenQueue(&a, leg), a.asGroup())
 			}
 		}
-		for c, devices := range crossings {
-			if c.from.In(a.clusters) && !c.to.In(a.clusters) {
-				t.report.add(ofDevices(applicationReach, fmt.Sprintf("will be out of the reach of application %.64q in cluster %s%s",
-					a.id.ClientID, c.to, c.when), fmt.Sprintf("add %s to the clusters of the listener %.64q", c.to, a.id.Listener)),
-					*devices)
-			}
-		}
+		t.reportReach(&a, crossings)
 		if a.subscribes() && !t.reportMissingLegs(&a) && a.record.Left != 0 && t.splitsQueue(&a) {
 			t.report.add(ofApplications(applicationOrder, "after the absence of", "the messages of a moved device may arrive in another order",
 				"connect the application first, if the order matters"), a.asGroup())
+		}
+	}
+}
+
+// wordForgottenQueue blocks unless the application is connected and cannot reach the broker. That is so after any stop.
+func (t *Tally) wordForgottenQueue(a *application, leg fsm.Leg) wording {
+	where := describePlace(t.before.topo, fsm.Place(leg))
+	if a.live != nil && slices.Contains(a.live.Missing, t.before.topo.LegName(leg)) {
+		return ofApplications(kind{applicationQueue.code, client.SeverityUnknown}, where+" does not serve",
+			"now, so nobody knows whether messages wait there", "start the broker first, unless it was safe to stop")
+	}
+	w := ofApplications(applicationQueue, "messages for", fmt.Sprintf("may wait in %s, and will be lost", where), connectOrRemove)
+	w.blocks = true
+	return w
+}
+
+// reportReach reports the clusters that get devices which an application hears today, and would not hear there.
+func (t *Tally) reportReach(a *application, crossings map[crossing]*group) {
+	list := func(c fsm.ClusterName) string {
+		return fmt.Sprintf("add %s to the clusters of the listener %.64q", c, a.id.Listener)
+	}
+	for c, devices := range crossings {
+		switch {
+		case !c.from.In(a.clusters):
+		case !c.to.In(a.clusters):
+			t.report.add(ofDevices(applicationReach, fmt.Sprintf("will be out of the reach of application %.64q in cluster %s%s",
+				a.id.ClientID, c.to, c.when), list(c.to)), *devices)
+		case a.record == nil && a.live.FilterCount > 0: // reportMissingLegs has those with a record
+			for _, name := range a.live.Missing {
+				if cluster, _, _ := strings.Cut(name, "/"); cluster == string(c.to) {
+					t.report.add(ofDevices(applicationReach, fmt.Sprintf("will go to cluster %s%s, where application %.64q misses a broker",
+						c.to, c.when, a.id.ClientID), `"turnout application show" says why`), *devices)
+					break
+				}
+			}
+		}
+	}
+	hearsNew := slices.ContainsFunc(t.before.topo.Clusters, func(c *fsm.Cluster) bool {
+		return t.before.placesIn(c) && c.Name.In(a.clusters)
+	})
+	for _, c := range t.opened {
+		if hearsNew && !c.In(a.clusters) {
+			t.report.add(ofApplications(applicationReach, fmt.Sprintf("new devices in cluster %s will be out of the reach of", c), "",
+				list(c)), a.asGroup())
 		}
 	}
 }
@@ -229,7 +263,7 @@ func (t *Tally) reportRemovedApplication(ctx context.Context, id fsm.Application
 		waits := func(leg fsm.Leg) bool { return a.hasQueueAt(t.before.topo, leg) }
 		if a.id == id && slices.ContainsFunc(t.before.topo.LegsOf(a.clusters), waits) {
 			t.report.add(ofApplications(applicationQueue, "messages for",
-				"may wait at the brokers, and no other member of a $share group will get them",
+				"may wait at the brokers, and nobody else will get them",
 				"connect the application first, and let it catch up"), a.asGroup())
 		} else if a.id == id && a.live != nil && a.isInGroup() {
 			t.report.add(ofApplications(applicationQueue, "the messages that are on their way to",

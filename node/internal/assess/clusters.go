@@ -26,6 +26,15 @@ func (t *Tally) reportTopology(ctx context.Context, records func(fsm.ClusterID) 
 				}
 			}
 		}
+		if t.after.placesIn(c) && (old == nil || !t.before.placesIn(old)) ||
+			t.after.findRule(c) != nil && (old == nil || !t.before.placesIn(old) && t.before.findRule(old) == nil) {
+			t.opened = append(t.opened, c.Name)
+		}
+		if old != nil && len(c.Nodes) > 1 && sharesSessions(c) && !sharesSessions(old) {
+			t.report.add(ofDevices(brokerReplaced, fmt.Sprintf("may change their node, and will lose their sessions unless "+
+				"the nodes of cluster %s really share them", c.Name), "keep independent brokers sticky and separate"),
+				group{count: tables.DevicesIn(c.ID)})
+		}
 		if old != nil && hasOtherSource(&old.Spec, &c.Spec) {
 			t.report.add(ofDevices(brokerReplaced, fmt.Sprintf("will lose their sessions if cluster %s now lists other "+
 				"brokers or node names", c.Name), "for other brokers, add a cluster and move the devices"),
@@ -43,8 +52,11 @@ func (t *Tally) reportTopology(ctx context.Context, records func(fsm.ClusterID) 
 		t.report.add(ofDevices(destinationUnknown, "may get another key, and with it another broker and no session",
 			"import the records under the new keys first"), group{count: tables.Len()})
 	}
+	t.reportUnrecorded()
 	t.reportConnected(ctx)
 }
+
+func sharesSessions(c *fsm.Cluster) bool { return c.Spec.NotSticky || c.Spec.NodesShare() }
 
 // hasOtherSource reports whether a cluster learns its nodes somewhere else than before.
 func hasOtherSource(old, now *fsm.ClusterSpec) bool {
@@ -87,13 +99,32 @@ func (t *Tally) reportStandbys() {
 	}
 }
 
-// reportConnected counts the connected devices that the records do not account for: those at a broker that the tables
-// would forget, and those of a cluster that records none.
+// reportUnrecorded names the clusters whose devices have no records to count, if the change concerns those devices.
+func (t *Tally) reportUnrecorded() {
+	for _, c := range t.before.topo.Clusters {
+		if !lacksRecords(c, t.assessor.o.Tables) {
+			continue
+		}
+		gets := t.before.placesIn(c) || t.before.findRule(c) != nil
+		if t.after.topo.ClusterByID(c.ID) == nil || gets && t.changesPlacement() {
+			t.report.add(wording{
+				kind: sessionsUnrecorded, before: "devices may lose their sessions in", noun: "cluster",
+				after: "without being counted here, because not all of them have a record", remedy: "ask the broker for its sessions",
+			}, groupOf(string(c.Name)))
+		}
+	}
+}
+
+// lacksRecords reports whether a cluster serves devices that it does not record.
+func lacksRecords(c *fsm.Cluster, tables *fsm.Tables) bool {
+	return c.Spec.NotSticky || c.Spec.MaxDevices > 0 && tables.DevicesIn(c.ID) >= int(c.Spec.MaxDevices)
+}
+
+// reportConnected counts the devices that are connected to a broker which the tables would forget.
 func (t *Tally) reportConnected(ctx context.Context) {
 	before, everything := t.before.topo, &application{clusters: []fsm.ClusterName{fsm.AllClusters}}
 	forgotten := slices.DeleteFunc(t.listForgottenLegs(), func(leg fsm.Leg) bool { return t.keepsBroker(everything, leg) })
-	unrecorded := t.changesPlacement() && slices.ContainsFunc(before.Clusters, func(c *fsm.Cluster) bool { return c.Spec.NotSticky })
-	if len(forgotten) == 0 && !unrecorded {
+	if len(forgotten) == 0 {
 		return
 	}
 	counts := t.assessor.o.CountSessions(ctx)
@@ -114,9 +145,6 @@ func (t *Tally) reportConnected(ctx context.Context) {
 				"commands and applications may not reach them", describePlace(before, fsm.Place(leg))),
 				`move them or drain the node first, or close their sessions afterwards with "turnout session close"`),
 				group{count: at.Sessions})
-		} else if unrecorded && c.Spec.NotSticky {
-			t.report.add(ofDevices(destinationUnknown, fmt.Sprintf("connected to cluster %s may be led elsewhere, because "+
-				"it is not sticky and records no devices", c.Name), "assign those that must stay"), group{count: at.Sessions})
 		}
 	}
 }
@@ -193,7 +221,7 @@ func (t *Tally) concernsRecords() bool {
 		homeless -= t.assessor.o.Tables.DevicesIn(old.ID)
 		c := after.ClusterByID(old.ID)
 		if c == nil || old.Spec.CarrySessions && (!c.Spec.CarrySessions || old.Spec.Standby != c.Spec.Standby) ||
-			c.Spec.NotSticky != old.Spec.NotSticky {
+			c.Spec.NotSticky != old.Spec.NotSticky || old.ReachesRetained() && !c.ReachesRetained() {
 			return true
 		}
 		for _, was := range old.Nodes {

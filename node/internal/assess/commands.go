@@ -81,6 +81,11 @@ func (a *Assessor) AssessCommands(ctx context.Context, commands []fsm.Command, d
 		if removal, ok := c.(*fsm.RemoveApplication); ok {
 			t.reportRemovedApplication(ctx, removal.ID)
 		}
+		if removal, ok := c.(*fsm.RemoveCluster); ok {
+			if old := before.Cluster(removal.Name); old != nil && a.o.Tables.CountHeld(old.ID) > 0 {
+				t.held[old.ID] = true
+			}
+		}
 	}
 	if t.concernsRecords() {
 		if err := t.addAll(ctx, nil); err != nil {
@@ -197,7 +202,8 @@ func (t *Tally) addAll(ctx context.Context, restored *fsm.Tables) error {
 			restored.VisitHoldings(h.Key, func(other *fsm.Holding) bool {
 				if other.Slot == h.Slot {
 					later = *other
-					after, untracked = &later.Device, later.Session.At != h.Session.At
+					after, untracked = &later.Device, later.Session.At != h.Session.At ||
+						h.IsPersistent() && !later.IsPersistent()
 				}
 				return after == nil
 			})

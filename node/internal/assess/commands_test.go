@@ -98,11 +98,6 @@ func TestHarmlessChangesHaveNoFindings(t *testing.T) {
 			w.connectApplication("*")
 			return &fsm.RemoveCluster{Name: "west"}
 		}, "", ""},
-		{"rename the only node", func(w *world) fsm.Command {
-			w.carryAllEast()
-			w.leaveApplication("*")
-			return w.putCluster("east", withNodes("E1"))
-		}, "", ""},
 		{"remove a node that shares its sessions", func(w *world) fsm.Command {
 			w.write(w.putCluster("west", func(s *fsm.ClusterSpec) { s.Sharing = fsm.SharingCluster }))
 			w.leaveApplication("*")
@@ -173,6 +168,46 @@ func TestFindingsAboutSessions(t *testing.T) {
 			w.write(w.putCluster("west", withoutCarrying))
 			return w.putCluster("west", withNodes("w1"))
 		}, "1 west>west", "sessions_left 1 d"},
+		{"rename the only node", func(w *world) fsm.Command {
+			w.carryAllEast()
+			w.leaveApplication("*")
+			return w.putCluster("east", withNodes("E1"))
+		}, "", "sessions_untracked 4 a,b,c,d"},
+		{"delete a record of a device that keeps its broker", func(w *world) fsm.Command {
+			w.carryAllEast()
+			return &fsm.RemoveDevices{Keys: []fsm.DeviceKey{"a"}}
+		}, "", "sessions_untracked 1 a"},
+		{"remove a drained node without carrying", func(w *world) fsm.Command {
+			w.write(w.putCluster("west", withoutCarrying))
+			w.Write(drain("w2"))
+			w.Assign("imported", "west")
+			return w.putCluster("west", withNodes("w1"))
+		}, "", "sessions_left 1 d; sessions_unplaced 1 imported"},
+		{"remove a drained node of a clean device", func(w *world) fsm.Command {
+			w.visit("d", "west", "w2")
+			w.Write(drain("w2"))
+			return w.putCluster("west", withNodes("w1"))
+		}, "", "sessions_left 1 d"},
+		{"remove the cluster of a clean device, which the tables refuse", func(w *world) fsm.Command {
+			w.visit("x", "west", "w2")
+			w.carryAllEast()
+			w.Assign("x", "east")
+			return removeWest
+		}, "", "sessions_abandoned! 1 x"},
+		{"drop a channel while sessions are due", func(w *world) fsm.Command {
+			w.Assign("a", "east")
+			return w.putCluster("east", func(s *fsm.ClusterSpec) { s.Channel.Kind = fsm.ChannelNone })
+		}, "", "retained_left 1 a"},
+		{"narrow the device topics while sessions are due", func(w *world) fsm.Command {
+			w.Assign("a", "east")
+			return &fsm.PutSettings{DeviceTopics: &fsm.DeviceTopicsChange{Templates: []fsm.TopicTemplate{"devices/{key}/cmd"}}}
+		}, "", "retained_left 1 a"},
+		{"make separate nodes not sticky", func(w *world) fsm.Command {
+			w.vacateWest()
+			w.Assign("a", "west")
+			w.pin("a", "w1", false)
+			return w.putCluster("west", func(s *fsm.ClusterSpec) { s.NotSticky, s.Sharing = true, fsm.SharingNone })
+		}, "", "broker_replaced 1"},
 		{"another address", func(w *world) fsm.Command {
 			return w.putCluster("west", func(s *fsm.ClusterSpec) { s.Addresses["w2"] = "typo:1883" })
 		}, "", "broker_replaced 1 d"},
@@ -204,9 +239,8 @@ func TestFindingsAboutRoutes(t *testing.T) {
 		}, "", "destination_unknown 1 a"},
 		{"a policy for a cluster that is not sticky", func(w *world) fsm.Command {
 			w.write(w.putCluster("west", func(s *fsm.ClusterSpec) { s.NotSticky = true }))
-			w.wake("west", "w1", "x", "y")
 			return policyOf("east")
-		}, "", "destination_unknown 2"},
+		}, "", "sessions_unrecorded 1 west"},
 		{"remove the node of pins", func(w *world) fsm.Command {
 			w.carryAllEast()
 			w.Assign("p", "west")
@@ -282,7 +316,8 @@ func TestFindingsAboutApplications(t *testing.T) {
 		{"remove a drained node whose broker has stopped", func(w *world) fsm.Command {
 			w.carryAllEast()
 			w.Write(drain("w2"))
-			w.connectApplication("*").Behind = []string{"west/w2"}
+			live := w.connectApplication("*")
+			live.Behind, live.Missing = []string{"west/w2"}, []string{"west/w2"}
 			return w.putCluster("west", withNodes("w1"))
 		}, "", "application_queue 1 billing"},
 		{"remove a cluster while a gateway is silent", func(w *world) fsm.Command {
@@ -311,6 +346,17 @@ func TestFindingsAboutApplications(t *testing.T) {
 			w.live = []client.Application{{ClientID: "view", Clusters: []string{"west"}, Connection: &client.ApplicationConnection{}}}
 			return assign("a", "east")
 		}, "1 west>east", "application_reach 1 a"},
+		{"to a broker that refuses a clean one", func(w *world) fsm.Command {
+			w.live = []client.Application{{
+				ClientID: "view", Clusters: []string{"*"}, FilterCount: 1, Missing: []string{"east/e1"},
+				Connection: &client.ApplicationConnection{},
+			}}
+			return assign("a", "east")
+		}, "1 west>east", "application_reach 1 a"},
+		{"a policy for a cluster that it does not list", func(w *world) fsm.Command {
+			w.connectApplication("west")
+			return policyOf("east")
+		}, "", "application_reach 1 billing"},
 		{"a standby that it does not list", func(w *world) fsm.Command {
 			w.connectApplication("west")
 			return w.putCluster("west", func(s *fsm.ClusterSpec) { s.Standby = "east" })

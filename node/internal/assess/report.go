@@ -18,6 +18,7 @@ var (
 	sessionsLeft         = kind{"sessions_left", client.SeverityLoss}
 	sessionsAbandoned    = kind{"sessions_abandoned", client.SeverityLoss}
 	sessionsUnplaced     = kind{"sessions_unplaced", client.SeverityUnknown}
+	sessionsUntracked    = kind{"sessions_untracked", client.SeverityWarning}
 	subscriptionsUnknown = kind{"subscriptions_unknown", client.SeverityUnknown}
 	retainedLeft         = kind{"retained_left", client.SeverityLoss}
 	channelFails         = kind{"channel_fails", client.SeverityLoss}

@@ -162,18 +162,35 @@ func (r *routing) isSameBroker(now fsm.Place, earlier *routing, was fsm.Place) b
 	return slices.ContainsFunc(r.listAddresses(now), func(address string) bool { return slices.Contains(old, address) })
 }
 
-// expectsDevices reports whether devices can arrive in a cluster without a further step of an operator.
-func (r *routing) expectsDevices(c *fsm.Cluster, records func(fsm.ClusterID) int) bool {
+// placesIn reports whether the policy can choose a cluster for a new device.
+func (r *routing) placesIn(c *fsm.Cluster) bool {
 	policy := &r.topo.Settings.Unknown
 	byWeight := policy.Kind == fsm.PolicyWeighted || policy.Kind == fsm.PolicyLeastLoaded
-	switch {
-	case records(c.ID) > 0, policy.Cluster == c.Name, byWeight && c.Spec.Weight > 0, policy.Kind == fsm.PolicyAsk,
-		slices.ContainsFunc(r.topo.Rules.List(), func(rule fsm.Rule) bool { return rule.Cluster == c.Name }):
-		return true
+	return policy.Cluster == c.Name || byWeight && c.Spec.Weight > 0 || policy.Kind == fsm.PolicyAsk
+}
+
+// findRule returns a rule that leads devices to a cluster, nil if there is none.
+func (r *routing) findRule(c *fsm.Cluster) *fsm.Rule {
+	rules := r.topo.Rules.List()
+	if i := slices.IndexFunc(rules, func(rule fsm.Rule) bool { return rule.Cluster == c.Name }); i >= 0 {
+		return &rules[i]
 	}
-	return slices.ContainsFunc(r.topo.Clusters, func(user *fsm.Cluster) bool {
-		return user.Spec.Standby == c.Name && r.expectsDevices(user, records) // standbys form no chains
-	})
+	return nil
+}
+
+// findUser returns a cluster that expects devices and has c as its standby, nil if there is none.
+func (r *routing) findUser(c *fsm.Cluster, records func(fsm.ClusterID) int) *fsm.Cluster {
+	for _, user := range r.topo.Clusters {
+		if user.Spec.Standby == c.Name && r.expectsDevices(user, records) { // standbys form no chains
+			return user
+		}
+	}
+	return nil
+}
+
+// expectsDevices reports whether devices can arrive in a cluster without a further step of an operator.
+func (r *routing) expectsDevices(c *fsm.Cluster, records func(fsm.ClusterID) int) bool {
+	return records(c.ID) > 0 || r.placesIn(c) || r.findRule(c) != nil || r.findUser(c, records) != nil
 }
 
 // listOpenLegs returns the legs of a cluster that take devices. It has one for a cluster whose nodes are not known yet.

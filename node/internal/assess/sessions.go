@@ -3,6 +3,7 @@ package assess
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 
@@ -32,7 +33,7 @@ func (t *Tally) findAbandoned(p fsm.Place) *abandonedCount {
 
 func (n *abandonedCount) add(h *fsm.Holding, due bool) {
 	switch {
-	case !due && (h.Session.Clean || h.Session.Presumed):
+	case !due && !h.IsPersistent():
 		n.others.add(string(h.Key))
 	case !due && len(n.unsure) < maxAsked:
 		n.unsure = append(n.unsure, fsm.DeviceKey(strings.Clone(string(h.Key))))
@@ -77,16 +78,22 @@ func (t *Tally) reportSessions(ctx context.Context) {
 			w.after += " if they connect there before the change reaches them"
 			t.report.add(w, n.devices)
 		}
+		t.report.add(ofDevices(sessionsUntracked, "will keep their persistent sessions, but the tables forget them: until the "+
+			"devices connect again, later changes neither carry nor count these sessions",
+			"keep the records and the names of the nodes, or let the devices connect before the next change"), n.persistent)
 		switch {
+		case n.fate == fateUnchanged && n.wasDue:
+			t.reportDueRetained(&p, n)
 		case n.fate == fateLeft && p.to.obstacle == routed:
 			t.report.add(t.wordLeft(p.session, p.untracked), n.devices)
 		case n.fate == fateCarried:
 			if t.reportCarried(&p, n) {
 				channels[p.session.Cluster], channels[p.to.Cluster] = p.session, p.to.Place
 			}
-		case p.session.Cluster == 0 && n.relocates:
-			if from := t.before.topo.ClusterByID(p.was.Cluster); from.Spec.CarrySessions {
-				t.report.add(ofDevices(sessionsUnplaced, fmt.Sprintf("never connected through a gateway, and will lose any "+
+		case p.session.Cluster == 0 && p.was.Cluster != 0:
+			from := t.before.topo.ClusterByID(p.was.Cluster)
+			if n.relocates && from.Spec.CarrySessions || t.losesBroker(from) {
+				t.report.add(ofDevices(sessionsUnplaced, fmt.Sprintf("never connected through a gateway, and may lose a "+
 					"session and retained messages at a node of cluster %s", from.Name), "let them connect first"), n.devices)
 			}
 		}
@@ -94,8 +101,39 @@ func (t *Tally) reportSessions(ctx context.Context) {
 	for place, n := range t.abandoned {
 		t.reportAbandoned(ctx, place, n)
 	}
+	t.reportHeld()
 	if t.DryRun {
 		t.tryChannels(ctx, channels)
+	}
+}
+
+// losesBroker reports whether the change takes an independent node from a cluster that stays.
+func (t *Tally) losesBroker(c *fsm.Cluster) bool {
+	return !sharesSessions(c) && slices.ContainsFunc(c.Nodes, func(n fsm.Node) bool { return !t.isKept(fsm.Place{Node: n.ID}) })
+}
+
+// reportDueRetained reports a change that takes the means to copy retained messages from carries that are still to come.
+func (t *Tally) reportDueRetained(p *path, n *pathCount) {
+	copies := func(r *routing) bool {
+		return r.canCarry(p.session, p.was.Cluster) && r.topo.ClusterByID(p.session.Cluster).ReachesRetained() &&
+			r.topo.ClusterByID(p.was.Cluster).ReachesRetained()
+	}
+	topics := t.after.topo.DeviceTopics()
+	dropsTopics := slices.ContainsFunc(t.before.topo.DeviceTopics(), func(topic fsm.TopicTemplate) bool {
+		return !slices.Contains(topics, topic)
+	})
+	if copies(t.before) && (!copies(t.after) || dropsTopics) && !t.after.isSameBroker(p.to.Place, t.before, p.session) {
+		t.report.add(ofDevices(retainedLeft, fmt.Sprintf("may lose retained messages that have yet to be copied from cluster %s",
+			t.nameBefore(p.session.Cluster)), "keep the channels and the device topics until they have connected"), n.devices)
+	}
+}
+
+// reportHeld makes sure that a removal which the tables refuse has a blocking finding.
+func (t *Tally) reportHeld() {
+	for id := range t.held {
+		if n := t.abandoned[fsm.Place{Cluster: id}]; n == nil || n.waiting.count == 0 {
+			t.report.add(t.wordAbandoned(fsm.Place{Cluster: id}), group{count: t.assessor.o.Tables.CountHeld(id)})
+		}
 	}
 }
 
@@ -158,15 +196,20 @@ func (t *Tally) reportAbandoned(ctx context.Context, at fsm.Place, n *abandonedC
 		}
 	}
 	t.report.add(t.wordLeft(at, false), n.others)
-	name := t.nameBefore(at.Cluster)
-	remedy := fmt.Sprintf(`wait until they have connected to their new broker; "turnout cluster show %s" counts them`, name)
+	t.report.add(t.wordAbandoned(at), n.waiting)
+}
+
+func (t *Tally) wordAbandoned(at fsm.Place) wording {
+	remedy := fmt.Sprintf(`wait until they have connected to their new broker, as "turnout cluster show %s" tells`,
+		t.nameBefore(at.Cluster))
 	if at.Node != 0 {
 		remedy = `drain the node, and wait until "turnout cluster node show" calls it safe to stop`
 	}
-	t.report.add(wording{
-		kind: sessionsAbandoned, blocks: true, before: "the sessions of", noun: "device", remedy: remedy,
-		after: fmt.Sprintf("wait in %s, and their messages will be lost", describePlace(t.before.topo, at)),
-	}, n.waiting)
+	return wording{
+		kind: sessionsAbandoned, blocks: true, before: "the sessions or retained messages of", noun: "device",
+		after:  fmt.Sprintf("wait in %s, and will be lost", describePlace(t.before.topo, at)),
+		remedy: remedy + "; remove the records of devices that will not return",
+	}
 }
 
 // tryChannels tries the channels of some places of the later topology, side by side.

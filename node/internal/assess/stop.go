@@ -1,7 +1,6 @@
 package assess
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -21,7 +20,7 @@ type stopCheck struct {
 	vacated bool                // the devices have another home already
 	report  report
 
-	waiting, unrecorded, retained, uncopied, pinned, expected group
+	waiting, leftBehind, unplaced, unrecorded, retained, uncopied, pinned, expected group
 }
 
 // CheckStop says whether a node can be stopped without a loss, or with node 0 the whole cluster. The error is an
@@ -41,7 +40,7 @@ func (a *Assessor) CheckStop(ctx context.Context, cluster fsm.ClusterID, node fs
 	n, _ := s.cluster.Node(node)
 	s.vacated = n.Leaving() && s.cluster.NodesTaking() > 0 || a.o.Tables.DevicesIn(cluster) == 0
 	s.reportDevices()
-	s.reportSettings(node, a.o.Tables.DevicesIn)
+	s.reportSettings(node, a.o.Tables)
 	s.reportApplications(a.listApplications(ctx, false))
 	return client.StopCheck{Safe: len(s.report) == 0, Findings: s.report.listFindings()}, nil
 }
@@ -74,15 +73,24 @@ func (s *stopCheck) survives() bool {
 	return !s.whole && s.cluster.Spec.NodesShare() && len(s.cluster.Nodes) > 1
 }
 
+// isUnplaced reports whether a device may have a session at any node of the cluster: it was imported and has not
+// connected since, or the tables no longer have its node, which may only have got another name.
+func (s *stopCheck) isUnplaced(h *fsm.Holding, at fsm.Place) bool {
+	if at.Cluster == 0 {
+		return h.Cluster == s.cluster.ID && h.Moved.By == 0 && !s.whole
+	}
+	return at.Cluster == s.cluster.ID && at.Node != 0 && s.routing.topo.ClusterOfNode(at.Node) == nil && !h.Session.Clean
+}
+
 func (s *stopCheck) addDevice(h *fsm.Holding) {
 	at, key := locateSession(s.routing.topo, h), string(h.Key)
-	if home := cmp.Or(h.Pin, h.Binding); at.Cluster == h.Cluster && home != 0 && s.cluster.Spec.NodesShare() {
-		at.Node = home // the session moves between such nodes with its device, and no gateway notes that
-	}
-	persistent := h.Noted.Cluster != 0 || h.Session.At.Cluster != 0 && !h.Session.Clean && !h.Session.Presumed
 	switch {
+	case s.isUnplaced(h, at):
+		s.unplaced.add(key)
+	case s.stops(at) && h.Noted == at && h.Cluster != at.Cluster:
+		s.leftBehind.add(key)
 	case slices.ContainsFunc(h.Session.Left, func(l fsm.LeftPlace) bool { return l.Outcome.Waiting() && s.stops(l.Place) }),
-		s.stops(at) && persistent:
+		s.stops(at) && h.IsPersistent():
 		s.waiting.add(key)
 	case s.stops(at) && !h.Session.Clean:
 		s.unrecorded.add(key)
@@ -112,7 +120,7 @@ func (s *stopCheck) reportConnected(counts client.SessionCounts) {
 }
 
 func (s *stopCheck) reportDevices() {
-	wait := "wait until each device has connected to its new broker"
+	wait := `wait until each device has connected to its new broker, and its carry has ended`
 	if !s.vacated {
 		wait = s.vacate + ", and " + wait
 	}
@@ -123,6 +131,12 @@ func (s *stopCheck) reportDevices() {
 		kind: sessionsWaiting, before: "the persistent sessions of", noun: "device", remedy: wait,
 		after: "wait there, with any queued messages",
 	}, s.waiting)
+	s.report.add(wording{
+		kind: sessionsWaiting, before: "the persistent sessions of", noun: "device", after: "were left there, and will not follow",
+		remedy: "to save them, return the devices to this cluster, turn on its --carry-sessions, and move them again",
+	}, s.leftBehind)
+	s.report.add(ofDevices(sessionsUnplaced, "may have a session at any node of the cluster, because no gateway knows which",
+		"let them connect first; a device that is new has no session"), s.unplaced)
 	s.report.add(ofDevices(sessionsUnrecorded, "connected there last, and may have a session or retained messages there", wait),
 		s.unrecorded)
 	s.report.add(ofDevices(retainedWaiting, "connected there last, and may have retained messages there", wait), s.retained)
@@ -133,28 +147,30 @@ func (s *stopCheck) reportDevices() {
 }
 
 // reportSettings says which settings still send devices or messages there.
-func (s *stopCheck) reportSettings(node fsm.NodeID, records func(fsm.ClusterID) int) {
+func (s *stopCheck) reportSettings(node fsm.NodeID, tables *fsm.Tables) {
 	c, topo := s.cluster, s.routing.topo
 	add := func(k kind, before, after, remedy string) {
 		s.report.add(wording{kind: k, before: before, noun: "cluster", after: after, remedy: remedy}, groupOf(string(c.Name)))
 	}
-	switch n, _ := c.Node(node); {
-	case s.whole && s.routing.expectsDevices(c, func(id fsm.ClusterID) int {
-		if id == c.ID {
-			return 0 // its own devices have a finding
-		}
-		return records(id)
-	}):
-		add(devicesExpected, "the policy, a rule or a standby setting still sends devices to", "",
-			"let them name another cluster, or set the weight to 0")
-	case !s.whole && s.routing.expectsDevices(c, records) && (!n.Leaving() || c.NodesTaking() == 0):
+	if s.whole && s.routing.placesIn(c) {
+		add(devicesExpected, "the policy still sends new devices to", "",
+			"set a policy that names another cluster, or with a weighted one set this cluster's weight to 0")
+	}
+	if rule := s.routing.findRule(c); s.whole && rule != nil {
+		add(devicesExpected, fmt.Sprintf("the rule %q still sends devices to", rule.Name), "", "change or remove the rule")
+	}
+	if user := s.routing.findUser(c, tables.DevicesIn); s.whole && user != nil {
+		add(devicesExpected, fmt.Sprintf("the standby of %s is", user.Name), "", "choose another one, or none")
+	}
+	if n, _ := c.Node(node); !s.whole && s.routing.expectsDevices(c, tables.DevicesIn) && (!n.Leaving() || c.NodesTaking() == 0) {
 		add(devicesExpected, "the node still takes the devices of", "", "drain it while another node is up")
 	}
 	if s.whole && topo.Settings.OtherTopics.Cluster == c.Name {
 		add(groupTopics, "messages on other topics go only to", "", `change "turnout settings set --other-topics"`)
 	}
-	if c.Spec.NotSticky && (s.whole || c.Spec.Driver == fsm.DriverEMQX || c.Spec.Driver == fsm.DriverEMQX4) {
-		add(sessionsUnrecorded, "sleeping devices may have sessions there, because", "is not sticky and records none",
+	emqx := c.Spec.Driver == fsm.DriverEMQX || c.Spec.Driver == fsm.DriverEMQX4 // a session ends with its node
+	if lacksRecords(c, tables) && (s.whole || emqx || !c.Spec.NodesShare() || !c.Spec.NotSticky) {
+		add(sessionsUnrecorded, "sleeping devices may have sessions there, because", "does not record all of them",
 			"ask the broker for its sessions")
 	}
 	if !s.whole && c.Spec.Driver == fsm.DriverRabbitMQ {
@@ -173,9 +189,10 @@ func (s *stopCheck) reportApplications(list client.ApplicationList) {
 				if leg := c.LegOf(n.ID); !s.nodes[n.ID] {
 					continue
 				} else if leg.Node != 0 || !s.survives() {
-					queue = queue || a.hasQueueAt(topo, leg)
+					queue = queue || a.hasQueueAt(topo, leg) ||
+						a.subscribes() && a.live != nil && slices.Contains(a.live.Unacknowledged, topo.LegName(leg))
 				} else if a.live != nil {
-					session = session || slices.Contains(a.live.Nodes, string(c.Name)+"/"+string(n.Name))
+					session = session || (a.record != nil || a.live.FilterCount > 0) && slices.Contains(a.live.Nodes, string(c.Name)+"/"+string(n.Name))
 				} else if a.hasQueueAt(topo, leg) {
 					at := a.record.Leg(leg).At
 					queue = queue || at == 0 || at == n.ID

@@ -55,6 +55,34 @@ func TestCheckStop(t *testing.T) {
 			emptyW1(w)
 			w.connectApplication("*").Behind = []string{"west/w1"}
 		}, "application_queue 1 billing"},
+		{"an application has not acknowledged", "w1", func(w *world) {
+			emptyW1(w)
+			w.connectApplication("*").Unacknowledged = []string{"west/w1"}
+		}, "application_queue 1 billing"},
+		{"an imported device", "w1", func(w *world) { emptyW1(w); w.Assign("x", "west") }, "sessions_unplaced 1 x"},
+		{"a renamed node", "W2", func(w *world) {
+			w.write(w.putCluster("west", withNodes("w1", "W2")))
+			w.Write(drain("W2"))
+		}, "sessions_unplaced 1 d"},
+		{"a full cluster", "w1", func(w *world) {
+			emptyW1(w)
+			w.write(w.putCluster("west", func(s *fsm.ClusterSpec) { s.MaxDevices = 4 }))
+		}, "sessions_unrecorded 1 west"},
+		{"shared, pinned elsewhere in its sleep", "w1", func(w *world) {
+			w.visit("x", "west", "w1", "x")
+			share(w)
+			w.pin("x", "w2", false)
+		}, "sessions_waiting 1 x"},
+		{"shared without carrying, fallen back", "w1", func(w *world) {
+			share(w)
+			w.write(w.putCluster("west", withoutCarrying))
+			w.visit("x", "west", "w2", "x")
+			w.note("x", fsm.SessionChange{At: w.place("west", "w1"), Connect: true})
+		}, "sessions_waiting 1 x"},
+		{"shared, fallen back", "w1", func(w *world) {
+			share(w)
+			w.note("d", fsm.SessionChange{At: w.place("west", "w1"), Connect: true})
+		}, "sessions_waiting 1 d"},
 		{"a silent gateway", "w1", func(w *world) { emptyW1(w); w.silent = []string{"id-001"} },
 			"gateways_silent 1 gw-1; gateways_silent 1 gw-1"},
 		{"another cluster names the broker", "w1", func(w *world) {

@@ -26,7 +26,9 @@ type Tally struct {
 	arrivals      map[fsm.Leg]bool // legs of the later topology that get devices
 	filters       map[filterKey]foreignFilters
 	pins          struct{ locked, lost, holding group }
-	uncertain     group // a rule may lead them elsewhere
+	opened        []fsm.ClusterName      // that the policy or a rule begins to send new devices to
+	held          map[fsm.ClusterID]bool // removed clusters in which the tables themselves know of something to fetch
+	uncertain     group                  // a rule may lead them elsewhere
 	// single marks the write of one device, which must not wait for slow gateways.
 	single bool
 }
@@ -55,10 +57,12 @@ type pathCount struct {
 	wasDue     bool // the session had yet to follow an earlier change
 	mayBeLeft  bool // it would stay behind if it followed that change first
 	relocates  bool
+	losesTrack bool // it stays where the device goes, but the tables forget that
 	seesTopics bool // other topics may reach the devices differently
 
 	devices              group
 	unknownSubscriptions group
+	persistent           group // with losesTrack
 	topics               topicCount
 }
 
@@ -72,6 +76,7 @@ func (a *Assessor) begin(before, after *routing) *Tally {
 	return &Tally{
 		assessor: a, before: before, after: after, report: report{}, paths: map[path]*pathCount{},
 		abandoned: map[fsm.Place]*abandonedCount{}, arrivals: map[fsm.Leg]bool{}, filters: map[filterKey]foreignFilters{},
+		held: map[fsm.ClusterID]bool{},
 	}
 }
 
@@ -159,7 +164,10 @@ func (t *Tally) addPath(h *fsm.Holding, p path) {
 			n.unknownSubscriptions.add(string(h.Key))
 		}
 	case fateAbandoned:
-		t.findAbandoned(p.session).add(h, n.wasDue)
+		t.findAbandoned(p.session).add(h, n.wasDue && (h.IsPersistent() || t.held[p.session.Cluster]))
+	}
+	if n.losesTrack && h.IsPersistent() {
+		n.persistent.add(string(h.Key))
 	}
 	if n.seesTopics {
 		t.countTopics(h, &p, &n.topics)
@@ -196,7 +204,11 @@ func (t *Tally) judgePath(p *path) *pathCount {
 	if was := p.was.Place; n.wasDue && changes && t.before.canCarry(p.session, was.Cluster) {
 		n.mayBeLeft = t.isKept(was) && !t.after.canCarry(was, was.Cluster)
 	}
+	was, _ := t.before.topo.ResolvePlace(p.session)
+	kept, _ := t.after.topo.ResolvePlace(p.session)
+	forgotten := was != nil && kept == nil
 	if !connected || arrives {
+		n.losesTrack = arrives && (forgotten || p.untracked)
 		return n
 	}
 	switch could := t.before.canCarry(p.session, p.was.Cluster); {
@@ -206,7 +218,7 @@ func (t *Tally) judgePath(p *path) *pathCount {
 		}
 	case could && !t.after.canCarry(p.session, p.was.Cluster) && (changes || n.wasDue):
 		n.fate = fateAbandoned
-	case changes || could && n.wasDue:
+	case changes || forgotten || could && n.wasDue:
 		n.fate = fateLeft
 	}
 	return n
