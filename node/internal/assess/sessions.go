@@ -78,8 +78,8 @@ func (t *Tally) reportSessions(ctx context.Context) {
 			w.after += " if they connect there before the change reaches them"
 			t.report.add(w, n.devices)
 		}
-		t.report.add(ofDevices(sessionsUntracked, "will keep their persistent sessions, but the tables forget them: until the "+
-			"devices connect again, later changes neither carry nor count these sessions",
+		t.report.add(ofDevices(sessionsUntracked, "will keep a persistent session that the tables forget: until the next "+
+			"connection, later changes neither carry nor count it",
 			"keep the records and the names of the nodes, or let the devices connect before the next change"), n.persistent)
 		switch {
 		case n.fate == fateUnchanged && n.wasDue:

@@ -102,7 +102,7 @@ func (s *stopCheck) addDevice(h *fsm.Holding) {
 	}
 	if s.nodes[h.Pin] && h.Pin != 0 {
 		s.pinned.add(key)
-	} else if s.whole && h.Cluster == s.cluster.ID {
+	} else if s.whole && h.Cluster == s.cluster.ID && h.Slot == 0 { // other tenants follow their rule, not a move
 		s.expected.add(key)
 	}
 }
