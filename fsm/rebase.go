@@ -112,7 +112,8 @@ func (c *Change) IsRestore() bool { return c.Operation == restoreOperation }
 
 // RestoredAfter reports whether the history has the restore of a backup behind an index.
 func (t *Tables) RestoredAfter(index uint64) bool {
-	return slices.ContainsFunc(t.Changes(index, MaxChanges), func(c Change) bool { return c.Operation == restoreOperation })
+	return t.Topology().Settings.Version > index && // a restore raises it, so most calls decode nothing
+		slices.ContainsFunc(t.Changes(index, MaxChanges), func(c Change) bool { return c.Operation == restoreOperation })
 }
 
 func (o Rebase) history(p *pinned) changeLog {

@@ -57,7 +57,8 @@ func (l *Ledger) correctPlaces(ctx context.Context, connections iter.Seq2[fsm.Se
 	queued := 0
 	for owner, at := range connections {
 		s := l.tables.StoredSession(owner.Key, owner.Tenant)
-		if s.At.Cluster == 0 || l.tables.Topology().SharesSessions(s.At, at) {
+		// A withheld session belongs to another login than the connected one.
+		if s.At.Cluster == 0 || s.IsWithheld() || l.tables.Topology().SharesSessions(s.At, at) {
 			continue
 		}
 		l.writer.enqueue(fsm.SessionChange{Owner: owner, At: at, Connect: true, Clean: s.Clean}, nil)

@@ -49,6 +49,19 @@ func TestConnectedSessionOutlivesARestore(t *testing.T) {
 	})
 }
 
+func TestRestoreGivesNoSessionToARefusedLogin(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.Write(&fsm.RaiseFeatures{Level: fsm.LatestFeatures})
+		go w.FollowRestores(w.t.Context(), maps.All(map[fsm.SessionOwner]fsm.Place{pump: east}))
+		w.Note(fsm.SessionChange{Owner: pump, From: west, Left: west, Outcome: fsm.CarryRefused}, nil)
+		w.settle()
+		w.RestoreItself()
+		if s := w.settle(); s.At != west || !s.IsWithheld() {
+			w.t.Fatalf("the session is %+v", s)
+		}
+	})
+}
+
 func TestSettingFindsADeviceThatIsAwayFromHome(t *testing.T) {
 	simulate(t, func(w *world) {
 		go w.FollowRestores(w.t.Context(), maps.All(map[fsm.SessionOwner]fsm.Place{pump: east}))

@@ -1,6 +1,8 @@
 package carry
 
 import (
+	"time"
+
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
@@ -49,7 +51,7 @@ func (s *source) isWorthWaitingFor() bool {
 		return !t.hasPassed(waits.outage, s.outage)
 	case s.state != draining:
 		return false
-	case s.awaitsKept(), s.retried && !t.isSwitched() && !t.hasPassed(waits.slow, s.since):
+	case s.awaitsKept(), (s.retried || s.wasDown) && !t.isSwitched() && !t.hasPassed(waits.slow, s.since):
 		return true // the gateways get their time to confirm anew, because they may have kept messages for it
 	case s.proof.drained && !s.proof.lagsBehind():
 		return false
@@ -108,8 +110,11 @@ func (s *source) awaitSwitch() {
 // open meanwhile: as long as it is, the device has not returned to this broker.
 func (s *source) deleteSession() {
 	t := s.t
-	switch {
-	case !t.isSessionAt(t.arrival.At):
+	switch restored := t.carrier.tables.RestoredAfter(s.index); {
+	case restored && !t.layer.isGone(): // a restore can undo the switch for a moment, so the proof is void
+		t.switched, t.retryAt = time.Time{}, time.Time{}
+		s.fail(fsm.CarryUnconfirmed)
+	case restored, !t.isSessionAt(t.arrival.At):
 		s.leave(fsm.CarryInterrupted)
 	case t.connect.Version == mqtt.V5:
 		s.link.send(mqtt.AppendSessionEnd(nil))

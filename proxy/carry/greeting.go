@@ -18,6 +18,10 @@ func (t *transfer) mayGreet() bool {
 		}
 		return t.hasPassed(waits.greeting, t.targetLate) || !t.prepared.IsZero() && t.layer.target.isFull()
 	}
+	// Nothing is fetched for a clean start, so what gateways publish at the old place meanwhile would be lost.
+	if t.connect.CleanStart && t.diverted && !t.isSessionAt(t.arrival.At) {
+		return t.hasPassed(waits.slow, t.subscribed)
+	}
 	// A device without a session subscribes at once, and from its SUBACK on the target must get its messages.
 	return !t.switching || len(t.restore.granted) > 0 || t.restore.inPlace || t.hasPassed(waits.greeting, t.subscribed)
 }

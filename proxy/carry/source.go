@@ -36,6 +36,7 @@ type source struct {
 	denies        bool // the broker said so, when it was first asked
 	accepted      bool // it has accepted the login
 	refusedBefore bool // it refused the login of an earlier connection
+	wasDown       bool // an earlier connection could not reach it
 	erased        bool // it has accepted a clean start
 	swept         bool // see sweep
 
@@ -53,6 +54,7 @@ type source struct {
 type attempt struct {
 	state    sourceState
 	since    time.Time // of the state
+	index    uint64    // of the tables when it began
 	proof    proof
 	question question
 	sweep    sweep
@@ -72,6 +74,7 @@ func newSource(t *transfer, place fsm.Place, stored *fsm.StoredSession) *source 
 	for _, l := range stored.Left {
 		if l.Place == place {
 			s.refusedBefore, s.marker = l.Outcome == fsm.CarryRefused, l.Marker
+			s.wasDown = l.Outcome == fsm.CarryUnreachable
 			t.forgetMarker(l)
 		}
 	}
@@ -101,7 +104,7 @@ func (s *source) begin() {
 	case shared:
 		s.skip(fsm.CarryShared)
 	default:
-		s.link = dialPlace(t, s.place, &s.feed, s.takePacket)
+		s.link, s.index = dialPlace(t, s.place, &s.feed, s.takePacket), t.carrier.tables.Index()
 		connect := mqtt.WithLargestWindow(t.connect) // see stall; the merger keeps the device's limit
 		s.link.send(mqtt.AppendReplay(nil, connect, cmp.Or(connect.SessionExpiry, fallbackExpiry)))
 		s.enter(resuming)

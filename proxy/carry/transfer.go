@@ -24,6 +24,7 @@ type transfer struct {
 	// lostAtTarget says that the tables have the session at the target, which credibly denies it.
 	lostAtTarget bool
 	guessed      bool // its subscriptions are not all noted, so the device may never have had a session
+	diverted     bool // until the switch, gateways publish at the old place
 
 	loop    *event.Loop
 	timer   event.Timer
@@ -64,6 +65,7 @@ func (t *transfer) start(target *event.Conn, connack, rest []byte, from []fsm.Pl
 	}
 	t.restore.inPlace = t.resumed && c.tables.Topology().SharesSessions(stored.At, t.arrival.At)
 	t.guessed, t.stranger = !stored.Complete, stored.IsOtherLogin(t.arrived.Login)
+	t.diverted = t.holder != nil && !stored.Clean
 	t.layer = newLayer(t, target, bytes.Clone(connack))
 	t.findBacklog(stored.Left)
 	t.layer.takeFromTarget(rest)

@@ -48,6 +48,7 @@ type world struct {
 	connect     mqtt.Connect
 	unconfirmed atomic.Bool // Switch fails
 	kept        atomic.Bool // it does because a gateway keeps a message
+	leaderless  atomic.Bool // notes are lost
 	prepared    atomic.Bool // Prepare, which copies retained messages, was called
 	upstream    *event.Conn // of the last session
 }
@@ -99,7 +100,9 @@ func (w *world) place(name fsm.ClusterName) fsm.Place {
 }
 
 func (w *world) Note(c fsm.SessionChange, _ func(error)) {
-	w.tables.Write(&fsm.NoteSessions{Changes: []fsm.SessionChange{c}})
+	if !w.leaderless.Load() {
+		w.tables.Write(&fsm.NoteSessions{Changes: []fsm.SessionChange{c}})
+	}
 }
 
 func (w *world) Prepare(_ context.Context, o fsm.SessionOwner, _ fsm.Place) ([]fsm.Subscription, bool) {

@@ -3,8 +3,10 @@
 package tables
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -79,6 +81,37 @@ func (w *Tables) Write(cmd fsm.Command) {
 	defer w.mu.Unlock()
 	if _, err := w.write(cmd); err != nil {
 		w.t.Fatalf("apply %T: %v", cmd, err)
+	}
+}
+
+type memorySink struct {
+	raft.DiscardSnapshotSink
+	saved bytes.Buffer
+}
+
+func (s *memorySink) Write(b []byte) (int, error) { return s.saved.Write(b) }
+
+// RestoreItself takes a backup of the tables and restores it.
+func (w *Tables) RestoreItself() {
+	w.t.Helper()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	var backup memorySink
+	var rebased bytes.Buffer
+	w.index++
+	snapshot, err := w.Snapshot()
+	if err == nil {
+		err = snapshot.Persist(&backup)
+		snapshot.Release()
+	}
+	if err == nil {
+		_, err = fsm.Rebase{Onto: w.Topology(), Index: w.index, Author: &fsm.Author{}}.Copy(&backup.saved, &rebased)
+	}
+	if err == nil {
+		err = w.Restore(io.NopCloser(&rebased))
+	}
+	if err != nil {
+		w.t.Fatalf("restore: %v", err)
 	}
 }
 
