@@ -45,6 +45,8 @@ func (k *link) watchPlace(ctx context.Context) {
 	var wait retirement
 	for pause(ctx, s.srv.timers.check) {
 		s.mu.Lock()
+		k.hasStalled()
+		k.checked = time.Now()
 		move, retired := s.accepted && k.shouldMove(s.srv.opts.Tables.Topology()), k.leg.retired
 		s.mu.Unlock()
 		switch {

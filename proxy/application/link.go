@@ -38,19 +38,20 @@ type link struct {
 	pingInterval   time.Duration
 
 	// The session's lock guards the rest.
-	out      outbox
-	lastID   uint16
-	waiting  queue[*transfer]
-	inFlight map[uint16]*transfer
-	requests map[uint16]*exchange
-	denied   map[string]byte // filters that the broker refused, with its code
-	shares   bool            // it is known to deliver to shared subscriptions
-	paused   bool            // it is not being read, because the application is behind
-	caughtUp bool            // what the broker had queued has arrived
-	progress uint64          // counts PUBACKs and pauses
-	probe    queueProbe
-	leaving  bool // it takes no more publishes, because the session is about to move to another node
-	resent   bool // the next link gets the messages again that this one has held back
+	out              outbox
+	lastID           uint16
+	waiting          queue[*transfer]
+	inFlight         map[uint16]*transfer
+	requests         map[uint16]*exchange
+	denied           map[string]byte // filters that the broker refused, with its code
+	shares           bool            // it is known to deliver to shared subscriptions
+	paused           bool            // it is not being read, because the application is behind
+	caughtUp         bool            // what the broker had queued has arrived
+	progress         uint64          // counts PUBACKs and pauses
+	probe            queueProbe
+	checked, stalled time.Time // see hasStalled
+	leaving          bool      // it takes no more publishes, because the session is about to move to another node
+	resent           bool      // the next link gets the messages again that this one has held back
 }
 
 func newLink(l *leg, n fsm.Node, conn net.Conn, v mqtt.Version) *link {
@@ -145,6 +146,7 @@ func (k *link) attach() {
 	if l.place.Node == 0 {
 		l.at = k.node.ID
 	}
+	k.checked = time.Now()
 	k.beginProbe()
 	l.releaseHeldBack(k.sessionPresent)
 	if !l.isFlapping() {

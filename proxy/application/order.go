@@ -15,6 +15,8 @@ const (
 	// A leg counts as behind for at least minCatchUp after it has connected, and for at most maxCatchUp.
 	minCatchUp = 5 * time.Second
 	maxCatchUp = time.Minute
+	// stallChecks is how many intervals without a check show that the process stood still.
+	stallChecks = 2
 	// maxOrigins bounds the topics that a session remembers. Beyond it they are a sample.
 	maxOrigins = 1 << 16
 	// mixUpMemory is how long a gateway reports an application after the last such message.
@@ -32,12 +34,24 @@ type origins struct {
 
 // isBehind reports whether older messages may still wait at the broker.
 func (l *leg) isBehind() bool {
+	if l.link != nil && l.link.hasStalled() {
+		return true
+	}
 	if l.link == nil || l.link.caughtUp {
 		return l.link == nil
 	}
 	age := time.Since(l.link.began)
 	l.link.caughtUp = age > maxCatchUp || age > minCatchUp && l.unacked == 0 && l.inbox.len() == 0
 	return !l.link.caughtUp
+}
+
+// hasStalled reports whether this process has lately stood still, so that messages have piled up in its sockets.
+// watchPlace calls it at each check, and then sets k.checked. The caller holds s.mu.
+func (k *link) hasStalled() bool {
+	if time.Since(k.checked) > stallChecks*k.session.srv.timers.check {
+		k.stalled = time.Now()
+	}
+	return time.Since(k.stalled) < minCatchUp
 }
 
 // checkOrigin notices a topic of a device that comes from two legs, of which one is behind. The caller holds s.mu.

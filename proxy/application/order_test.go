@@ -13,9 +13,11 @@ func TestQueuesOfAMovedDeviceAreReported(t *testing.T) {
 		name, topic    string
 		after          time.Duration // between the connection and the messages
 		outage, report bool          // the first broker is down while the second one sends
+		stall          bool          // the process has just stood still
 	}{
 		{name: "queued at two brokers", topic: "devices/meter/up", report: true},
 		{name: "a broker returns", topic: "devices/meter/up", after: 20 * time.Second, outage: true, report: true},
+		{name: "after a stall", topic: "devices/meter/up", after: 20 * time.Second, stall: true, report: true},
 		{name: "live messages", topic: "devices/meter/up", after: 20 * time.Second},
 		{name: "a topic of many devices", topic: "up"},
 	} {
@@ -26,6 +28,13 @@ func TestQueuesOfAMovedDeviceAreReported(t *testing.T) {
 				if pass(tc.after); tc.outage {
 					w.west.link().Close()
 					pass(0)
+				}
+				for _, s := range w.gateways[0].listSessions() {
+					s.mu.Lock()
+					if tc.stall {
+						s.legs[0].link.checked = time.Now().Add(-4 * time.Second)
+					}
+					s.mu.Unlock()
 				}
 				w.east.link().publish(1, tc.topic, "newer")
 				app.acknowledge(app.expectMessage("newer").ID)
