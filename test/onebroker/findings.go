@@ -81,7 +81,9 @@ func (e evidence) wasLeftAtBroker() bool {
 		if w.Kind != "sessions_left" && w.Kind != "sessions_unrecorded" { // it may be at its new broker already
 			after = time.Time{}
 		}
-		return e.cameBefore(e.findReturn(device, w, after), w) && e.countsDevice(w, device)
+		// A restore can bring an abandoned session back, with a gap in its queue.
+		revived := w.Kind == "sessions_abandoned" && e.Kind == Reordered && e.history.has(Restore)
+		return (revived || e.cameBefore(e.findReturn(device, w, after), w)) && e.countsDevice(w, device)
 	}
 	stranded := func(w *Warning) bool {
 		c := e.findConnection(device, func(c *Connection) bool {
@@ -138,7 +140,12 @@ func (e evidence) wasMissedByApplication() bool {
 	}
 	return slices.ContainsFunc(e.listMembers(), func(id string) bool {
 		isNamed := func(w *Warning) bool { return slices.Contains(w.Examples, id) && e.wasAtItsBroker(w, e.sent.From) }
-		waited := func(w *Warning) bool { return e.Kind == Lost && e.sent.At.Before(w.Done) && isNamed(w) }
+		waited := func(w *Warning) bool { // a sender that stays connected to that broker adds to the queue
+			stayed := e.findConnection(e.sent.From, func(c *Connection) bool {
+				return c.Began.Before(w.Done) && (c.Ended.IsZero() || c.Ended.After(e.sent.At))
+			})
+			return e.Kind == Lost && (e.sent.At.Before(w.Done) || stayed != nil && slices.Contains(removals, w.Step.Do)) && isNamed(w)
+		}
 		wasAway := func(w *Warning) bool {
 			back := e.findReturn(id, w, time.Time{})
 			return e.Kind == Lost && e.sent.Round >= w.Round && isNamed(w) &&
