@@ -195,6 +195,10 @@ func (t *Tally) addAll(ctx context.Context, restored *fsm.Tables) error {
 	changedRules := listChangedRules(t.before.topo, t.after.topo)
 	changed, readdressed := newForecaster(t.after.topo, changedRules), t.listReaddressed()
 	var later fsm.Holding
+	var moves []*fsm.Move
+	if restored == nil { // a restore cancels them
+		moves = t.listOpenMoves()
+	}
 	err := t.assessor.Scan(ctx, fsm.DeviceFilter{}, func(h *fsm.Holding) {
 		after, untracked := &h.Device, false
 		if restored != nil {
@@ -209,6 +213,11 @@ func (t *Tally) addAll(ctx context.Context, restored *fsm.Tables) error {
 			})
 		}
 		t.addDevice(h, after, untracked)
+		for _, m := range moves {
+			if next := t.findNextCluster(m, h); next != 0 {
+				t.addPending(h, next)
+			}
+		}
 		if len(readdressed) > 0 {
 			if g := readdressed[locateSession(t.before.topo, h).Node]; g != nil {
 				g.add(string(h.Key))

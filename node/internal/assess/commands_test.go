@@ -208,6 +208,10 @@ func TestFindingsAboutSessions(t *testing.T) {
 			w.pin("a", "w1", false)
 			return w.putCluster("west", func(s *fsm.ClusterSpec) { s.NotSticky, s.Sharing = true, fsm.SharingNone })
 		}, "", "broker_replaced 1"},
+		{"stop carrying during a move", func(w *world) fsm.Command {
+			w.startMove()
+			return w.putCluster("west", withoutCarrying)
+		}, "", "sessions_left 4 a,b,c,d"},
 		{"another address", func(w *world) fsm.Command {
 			return w.putCluster("west", func(s *fsm.ClusterSpec) { s.Addresses["w2"] = "typo:1883" })
 		}, "", "broker_replaced 1 d"},
@@ -286,6 +290,12 @@ func TestFindingsAboutTopics(t *testing.T) {
 			w.visit("a", "west", "w1", "groups/firmware")
 			w.vacateWest()
 			return otherTopics(fsm.OtherTopicsCluster, "east")
+		}, "", "group_topics 1 a"},
+		{"narrow the setting during a move", func(w *world) fsm.Command {
+			w.Write(otherTopics(fsm.OtherTopicsAll, ""))
+			w.visit("a", "west", "w1", "groups/firmware")
+			w.startMove()
+			return toWest
 		}, "", "group_topics 1 a"},
 		{"other device topics", func(w *world) fsm.Command {
 			w.Write(otherTopics(fsm.OtherTopicsCluster, "east"))

@@ -12,6 +12,7 @@
 //	topics.go       findings about topics that name no device
 //	applications.go findings about the queues and the reach of applications
 //	clusters.go     findings about whole clusters and nodes
+//	moves.go        findings about the devices that a running move has yet to take
 //	stop.go         what still depends on a broker
 //	report.go       the kinds of findings, and their wording
 //

@@ -152,11 +152,7 @@ func (t *Tally) addPath(h *fsm.Holding, p path) {
 			t.countUncopied(h, left.Place, &p)
 		}
 	}
-	n := t.paths[p]
-	if n == nil {
-		n = t.judgePath(&p)
-		t.paths[p] = n
-	}
+	n := t.findPath(&p)
 	n.devices.add(string(h.Key))
 	switch n.fate {
 	case fateCarried:
@@ -172,6 +168,15 @@ func (t *Tally) addPath(h *fsm.Holding, p path) {
 	if n.seesTopics {
 		t.countTopics(h, &p, &n.topics)
 	}
+}
+
+func (t *Tally) findPath(p *path) *pathCount {
+	n := t.paths[*p]
+	if n == nil {
+		n = t.judgePath(p)
+		t.paths[*p] = n
+	}
+	return n
 }
 
 // locateSession returns the broker that has a device's session and retained messages, zero if it has not connected.

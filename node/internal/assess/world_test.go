@@ -127,6 +127,11 @@ func (w *world) carryAllEast() {
 	}
 }
 
+// startMove starts a move to east, which has not taken a device yet.
+func (w *world) startMove() {
+	w.Write(&fsm.StartMove{Spec: fsm.MoveSpec{From: "west", To: "east", Rate: 1, Arrive: 1}, Total: 4, Millis: 1})
+}
+
 func (w *world) wake(cluster, node string, keys ...fsm.DeviceKey) {
 	for _, key := range keys {
 		w.connected[key] = [2]string{cluster, node}
