@@ -1,8 +1,6 @@
 package carry
 
 import (
-	"time"
-
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
@@ -112,7 +110,6 @@ func (s *source) deleteSession() {
 	t := s.t
 	switch restored := t.carrier.tables.RestoredAfter(s.index); {
 	case restored && !t.layer.isGone(): // a restore can undo the switch for a moment, so the proof is void
-		t.switched, t.retryAt = time.Time{}, time.Time{}
 		s.fail(fsm.CarryUnconfirmed)
 	case restored, !t.isSessionAt(t.arrival.At):
 		s.leave(fsm.CarryInterrupted)

@@ -3,6 +3,7 @@ package carry
 import (
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
@@ -60,6 +61,13 @@ func (t *transfer) isSwitchDue() bool {
 	isBack := func(s *source) bool { return s.awaitsKept() && t.hasPassed(t.carrier.timing.pause, t.switchFailed) }
 	isDue := t.hasPassed(0, t.retryAt) || slices.ContainsFunc(t.sources, isBack)
 	return t.retryAt.IsZero() || isDue && !t.layer.isGone() && t.isSessionAt(t.arrival.At)
+}
+
+// followRestore has the switch repeated after a restore, which loses the writes of its last moments.
+func (t *transfer) followRestore() {
+	if tables := t.carrier.tables; !t.switching && !t.layer.isGone() && tables.RestoredAfter(t.index) {
+		t.index, t.switched, t.retryAt = tables.Index(), time.Time{}, time.Time{}
+	}
 }
 
 // awaitsKept reports whether the broker is back from an outage, and a gateway is about to give it older messages.

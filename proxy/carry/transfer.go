@@ -39,6 +39,7 @@ type transfer struct {
 	// When each step was taken; zero until then.
 	started, admitted, prepared, subscribed, greeted, announced, switchFailed, switched time.Time
 
+	index      uint64    // of the tables; see followRestore
 	stranger   bool      // the session belongs to another user name, so only its broker can admit this login
 	refused    bool      // the holder has refused the login, so the session stays there
 	switching  bool      // Ledger.Switch is running
@@ -56,7 +57,7 @@ func (t *transfer) start(target *event.Conn, connack, rest []byte, from []fsm.Pl
 	c.running.Add(1)
 	t.ctx, t.cancel = context.WithCancel(c.ctx)
 	t.loop, t.timer.Fire, t.notes.admit = target.Loop(), t.advance, t.admitChange
-	t.started = t.loop.Now()
+	t.started, t.index = t.loop.Now(), c.tables.Index()
 	for _, place := range from {
 		s := newSource(t, place, &stored)
 		if t.sources = append(t.sources, s); place == stored.At {
@@ -89,6 +90,7 @@ func (t *transfer) advance() {
 	if t.mayAnnounce() {
 		t.announce()
 	}
+	t.followRestore()
 	if t.isSwitchDue() {
 		t.switchPublishes()
 	}
