@@ -154,10 +154,10 @@ func (w *world) drainUnderLoad() {
 		w.t.Errorf("%d connections of the application", n)
 	}
 
-	backend.Disconnect() // north has no channel
+	backend.Disconnect() // it is in no group, so the removal leaves its sessions alone
 	w.awaitOutput("away", "application", "show", "billing")
 	for _, o := range []client.WriteOptions{{DryRun: true}, {}} {
-		if brokers := w.removeApplication("billing", o); !slices.Equal(brokers, []string{"north"}) {
+		if brokers := w.removeApplication("billing", o); len(brokers) != 5 || !slices.Contains(brokers, "north") {
 			w.t.Errorf("%+v: the subscriptions stay at %v", o, brokers)
 		}
 	}

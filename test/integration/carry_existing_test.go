@@ -92,8 +92,8 @@ func (f *existingFleet) adoptOldSessions(subscribe bool) {
 	f.disconnectAll()
 	f.connectAll("", subscribe, true)
 	f.expect("cluster set west --carry-sessions --wait all", "changed")
-	f.expect("move start --from west --to east --dry-run", "30 of the devices have unknown subscriptions in cluster "+
-		`west and may lose them; "turnout cluster set west --device-subscriptions`)
+	f.expect("move start --from west --to east --dry-run", "30 devices may lose unknown subscriptions in cluster west")
+	f.expect("move start --from west --to east --dry-run", `"turnout cluster set west --device-subscriptions`)
 }
 
 func TestExistingFleetIsCarried(t *testing.T) {
@@ -102,7 +102,7 @@ func TestExistingFleetIsCarried(t *testing.T) {
 		t.Parallel()
 		f := startExistingFleet(t)
 		f.connectAll("", true, false)
-		f.expect("move start --from west --to east --dry-run", "30 of the devices lose the subscriptions")
+		f.expect("move start --from west --to east --dry-run", "30 devices will lose any subscriptions")
 		f.expect("cluster set west --carry-sessions --wait all", "changed")
 		f.moveAll(false, true)
 	})

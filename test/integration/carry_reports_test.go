@@ -119,7 +119,7 @@ func TestMessagesWaitForASleepingDevice(t *testing.T) {
 	}
 	s.expect("device command pump --payload b", "outcome  offline")
 	s.expect("move show 1", "1 device: the device has not connected since")
-	s.expect("cluster remove west", "sessions wait in this cluster")
+	s.expect("cluster remove west", "of 1 device wait in cluster west")
 
 	pump = s.wake()
 	s.awaitPayloads(pump, "a", "b")
@@ -141,7 +141,7 @@ func TestMessagesWaitForASleepingDevice(t *testing.T) {
 
 	pump.Disconnect()
 	s.expect("device assign pump east", "assigned")
-	s.expect("cluster remove west", "sessions wait in this cluster")
+	s.expect("cluster remove west", "of 1 device wait in cluster west")
 	s.expect("cluster remove west --force", "removed", "no such cluster")
 }
 
@@ -169,7 +169,7 @@ func (s *sleeper) carryUnnotedSession(west, retainedOutcome string) {
 	connectClient(s.t, direct).Disconnect()
 	pump := s.wake()
 	publishRetained(s.t, pump, pumpConfig, "config")
-	s.expect("move start --from west --to east --dry-run", "1 of the devices lose the subscriptions")
+	s.expect("move start --from west --to east --dry-run", "1 device will lose any subscriptions")
 	s.expect("cluster set west --carry-sessions", "changed")
 	s.sleepAndMove(pump)
 	s.expect("device command pump --payload queued", "outcome  offline")
