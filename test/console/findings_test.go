@@ -174,6 +174,8 @@ func TestStopCheck(t *testing.T) {
 		if strings.Contains(b.text(), "Safe to stop\n") {
 			t.Error("an outdated answer counts as safe")
 		}
+		_, err := s.api().DeleteDevice(s.ctx, "other-"+w.name, client.WriteOptions{}) // it might have a session at n2
+		s.must(err)
 		s.setDraining("west", "n2", false)
 	}
 }
@@ -203,7 +205,7 @@ func TestBlockedRemoval(t *testing.T) {
 			b.sees("Nothing was changed")
 			label = "Remove all the same"
 		}
-		b.sees("loss, needs force", "their messages will be lost", evil+w.name)
+		b.sees("loss, needs force", "and will be lost", evil+w.name)
 		b.looksAt(w, "blocked")
 		b.clicks(label)
 		if focus := b.runs(`document.activeElement.type`); focus != "checkbox" {
