@@ -36,7 +36,7 @@ func TestWaitingSessions(t *testing.T) {
 	b.open("/clusters/west")
 	b.sees("follow devices that leave")
 	b.clicks("Remove")
-	b.sees("their messages will be lost")
+	b.sees("and will be lost")
 	b.clicks("Do it anyway (force)")
 	b.clicks("Remove")
 	b.sees("west is removed")
