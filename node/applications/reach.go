@@ -30,7 +30,7 @@ type audience struct {
 	Shared  []uint64 `cbor:"4,keyasint,omitempty"`
 }
 
-// displacement counts the connected devices that a move or a standby took from one cluster to another.
+// displacement counts the connected devices that a move, a rule or a standby took from one cluster to another.
 type displacement struct {
 	From    fsm.ClusterID `cbor:"1,keyasint"`
 	To      fsm.ClusterID `cbor:"2,keyasint"`
@@ -141,7 +141,8 @@ func (o *Overview) answerDisplaced(context.Context, rpc.None) ([]displacement, e
 	return last.list, nil
 }
 
-// findOrigin returns the cluster from which a standby or a move took a device, or 0.
+// findOrigin returns the cluster from which a standby, a move or a rule took a device, or 0. A rule leaves no mark in
+// the record, so only a carried session shows where the device was.
 func (o *Overview) findOrigin(d ConnectedDevice) fsm.ClusterID {
 	if d.StandbyOf != 0 {
 		return d.StandbyOf
@@ -150,7 +151,17 @@ func (o *Overview) findOrigin(d ConnectedDevice) fsm.ClusterID {
 	if record.Cluster != d.Place.Cluster || record.Moved.Stage.Returning() {
 		return 0
 	}
-	return record.Moved.Cluster
+	topo := o.Tables.Topology()
+	if record.Moved.By != 0 || record.Origin != fsm.OriginPlaced || topo.RuleOf(record.Tenant) == nil {
+		return record.Moved.Cluster
+	}
+	home := topo.ClusterByID(record.Cluster)
+	for _, left := range slices.Backward(o.Tables.StoredSession(d.Key, fsm.Tenant{}).Left) {
+		if c := topo.ClusterByID(left.Cluster); c != nil && home != nil && c != home && c.Name != home.Spec.Standby {
+			return c.ID
+		}
+	}
+	return 0
 }
 
 func listDisplacements(counts map[displacement]int) (list []displacement) {
@@ -180,12 +191,12 @@ func (o *Overview) WatchReach(ctx context.Context) {
 	})
 }
 
-// describeUnreached returns the text of the alarm. It asks no more than it has to: most fleets have no move and no
+// describeUnreached returns the text of the alarm. It asks no more than it has to: most fleets have no move, rule or
 // standby, or only applications that list all clusters.
 func (o *Overview) describeUnreached(ctx context.Context) (text string, complete bool) {
 	topo := o.Tables.Topology()
 	hasStandby := func(c *fsm.Cluster) bool { return c.Spec.Standby != "" }
-	if len(o.Tables.Moves()) == 0 && !slices.ContainsFunc(topo.Clusters, hasStandby) {
+	if len(o.Tables.Moves())+len(topo.Rules.List()) == 0 && !slices.ContainsFunc(topo.Clusters, hasStandby) {
 		return "", true
 	}
 	audiences, complete := gatherLists(ctx, o, audiencesCall)

@@ -137,6 +137,30 @@ func TestReachAlarm(t *testing.T) {
 	})
 }
 
+func TestReachAlarmAfterARule(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newReachRig(t)
+		go r.overview.WatchReach(t.Context())
+		r.Write(&fsm.RaiseFeatures{Level: fsm.Level7})
+		r.EditSpec(func(s *fsm.ClusterSpec) { s.CarrySessions = true })
+		r.Write(&fsm.PutSettings{Unknown: &fsm.Policy{Kind: fsm.PolicyWeighted}})
+		r.Bind("led", "west", "w1")
+		r.Write(&fsm.PutRule{Rule: fsm.Rule{Name: "r", Action: fsm.RuleCluster, Cluster: "east"}})
+		tenant := (&fsm.TenantFacts{Rule: "r"}).Tenant(r.Topology().Settings.Secret)
+		for key, alarms := range map[fsm.DeviceKey]bool{"led": true, "new": false} {
+			d := r.connectAt(key, "east")
+			r.Write(&fsm.Bind{
+				Bindings: []fsm.Binding{{Key: key, Cluster: d.Place.Cluster, Node: d.Place.Node}}, ByRule: true, Tenants: tenant[:],
+			})
+			arrival := fsm.SessionChange{Owner: fsm.SessionOwner{Key: key}, At: d.Place, Connect: true}
+			r.Write(&fsm.NoteSessions{Changes: []fsm.SessionChange{arrival}})
+			if got := r.show(peer.AlarmApplicationReach, []ConnectedDevice{d}, "billing west #"); (got != "") != alarms {
+				t.Errorf("%s: %q", key, got)
+			}
+		}
+	})
+}
+
 func TestRemovedNodeAlarm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newReachRig(t)
