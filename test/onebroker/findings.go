@@ -140,9 +140,9 @@ func (e evidence) wasMissedByApplication() bool {
 	}
 	return slices.ContainsFunc(e.listMembers(), func(id string) bool {
 		isNamed := func(w *Warning) bool { return slices.Contains(w.Examples, id) && e.wasAtItsBroker(w, e.sent.From) }
-		waited := func(w *Warning) bool { // a sender that stays connected to that broker adds to the queue
+		waited := func(w *Warning) bool { // a sender that came after the dry run is in no finding, and adds to the queue
 			stayed := e.findConnection(e.sent.From, func(c *Connection) bool {
-				return c.Began.Before(w.Done) && (c.Ended.IsZero() || c.Ended.After(e.sent.At))
+				return c.Began.After(w.Shown) && c.Began.Before(w.Done) && (c.Ended.IsZero() || c.Ended.After(e.sent.At))
 			})
 			return e.Kind == Lost && (e.sent.At.Before(w.Done) || stayed != nil && slices.Contains(removals, w.Step.Do)) && isNamed(w)
 		}
