@@ -2,10 +2,12 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/turnout-mqtt/turnout/test/harness"
 	"github.com/turnout-mqtt/turnout/test/harness/await"
 )
 
@@ -23,6 +25,11 @@ func TestStopWaitsForTheQuorum(t *testing.T) {
 		return []string{"--name", name, "--invite-file", writeFile(t, name, first.run("gateway", "invite"))}
 	}
 	dir2, args2, dir3, args3 := t.TempDir(), invite("gw-2"), t.TempDir(), invite("gw-3")
+	ports, err := harness.FreePorts(1) // other tests could get a port of the kernel's choice while the gateway is down
+	if err != nil {
+		t.Fatal(err)
+	}
+	args3 = append(args3, "--peer", fmt.Sprint("127.0.0.1:", ports[0]))
 	second, third := start("1h", dir2, args2...), start("1h", dir3, args3...)
 	await.Nil(t, "three voters", func() error {
 		for _, g := range []*quickGateway{first, second, third} {
@@ -37,7 +44,7 @@ func TestStopWaitsForTheQuorum(t *testing.T) {
 	second.signals <- syscall.SIGTERM
 	second.next(t, second.stderr, "waiting for another voter")
 	eventually(t, nil, "", "device", "block", "d-1", "--url", first.url) // a write needs the quorum
-	third = start("1h", dir3, append(args3, "--peer", third.peer)...)
+	third = start("1h", dir3, args3...)
 	second.wait(t)
 
 	third.signals <- syscall.SIGTERM

@@ -90,6 +90,9 @@ func (s *server) next(t *testing.T, from *lines, pattern string) []string {
 				return m
 			}
 		case <-limit:
+			for len(s.stderr.out) > 0 { // it says why a gateway did not start
+				s.log = append(s.log, <-s.stderr.out)
+			}
 			t.Fatalf("no line like %q in\n%s", pattern, strings.Join(s.log, "\n"))
 		}
 	}
