@@ -11,6 +11,20 @@ import (
 	"github.com/turnout-mqtt/turnout/test/harness/await"
 )
 
+// reservePeerAddress returns an address whose port and next port belong to this test. Gossip listens on the next port.
+func reservePeerAddress(t *testing.T) string {
+	t.Helper()
+	for {
+		ports, err := harness.FreePorts(2)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if ports[1] == ports[0]+1 {
+			return fmt.Sprint("127.0.0.1:", ports[0])
+		}
+	}
+}
+
 func TestStopWaitsForTheQuorum(t *testing.T) {
 	t.Parallel()
 	start := func(limit, dir string, args ...string) *quickGateway {
@@ -25,11 +39,8 @@ func TestStopWaitsForTheQuorum(t *testing.T) {
 		return []string{"--name", name, "--invite-file", writeFile(t, name, first.run("gateway", "invite"))}
 	}
 	dir2, args2, dir3, args3 := t.TempDir(), invite("gw-2"), t.TempDir(), invite("gw-3")
-	ports, err := harness.FreePorts(1) // other tests could get a port of the kernel's choice while the gateway is down
-	if err != nil {
-		t.Fatal(err)
-	}
-	args3 = append(args3, "--peer", fmt.Sprint("127.0.0.1:", ports[0]))
+	// Other tests could get a port of the kernel's choice while the gateway is down.
+	args3 = append(args3, "--peer", reservePeerAddress(t))
 	second, third := start("1h", dir2, args2...), start("1h", dir3, args3...)
 	await.Nil(t, "three voters", func() error {
 		for _, g := range []*quickGateway{first, second, third} {
