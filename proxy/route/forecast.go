@@ -40,13 +40,14 @@ func eachRecord(ctx context.Context, tables *fsm.Tables, visit func(*fsm.Device)
 // record says nothing about. What the second finds ahead of the first may match.
 type Forecaster struct {
 	id          *Identity
-	sure, maybe *Rules
+	sure, maybe *Rules // they are the same if records tell every condition
 }
 
 // NewForecaster compiles rules for the devices of an identity template, which may be nil.
 func NewForecaster(id *Identity, list []fsm.Rule) *Forecaster {
 	sure, _ := CompileRules(&fsm.Rules{Items: list})
 	maybe := &Rules{of: sure.of, rules: make([]rule, len(sure.rules))}
+	differs := false
 	for i := range sure.rules {
 		r := &maybe.rules[i]
 		r.broken = sure.rules[i].broken
@@ -55,6 +56,11 @@ func NewForecaster(id *Identity, list []fsm.Rule) *Forecaster {
 				r.patterns = append(r.patterns, p)
 			}
 		}
+		full := &sure.rules[i]
+		differs = differs || len(r.patterns) < len(full.patterns) || full.network.IsValid() || full.protocol != 0
+	}
+	if !differs {
+		return &Forecaster{id: id, sure: sure, maybe: sure}
 	}
 	maybe.file()
 	return &Forecaster{id: id, sure: sure, maybe: maybe}
@@ -68,7 +74,7 @@ func (f *Forecaster) Rule(d *fsm.Device) (r *fsm.Rule, certain bool) {
 	}
 	facts, ok := recordFacts(f.id, d.Key)
 	at := f.sure.match(&facts)
-	if !ok || f.maybe.match(&facts) != at {
+	if !ok || f.maybe != f.sure && f.maybe.match(&facts) != at {
 		return nil, false
 	}
 	if at == noRule {

@@ -212,7 +212,7 @@ func (t *Tally) addAll(ctx context.Context, restored *fsm.Tables) error {
 				return after == nil
 			})
 		}
-		t.addDevice(h, after, untracked)
+		certain := t.addDevice(h, after, untracked)
 		for _, m := range moves {
 			if next := t.findNextCluster(m, h); next != 0 {
 				t.addPending(h, next)
@@ -223,8 +223,8 @@ func (t *Tally) addAll(ctx context.Context, restored *fsm.Tables) error {
 				g.add(string(h.Key))
 			}
 		}
-		if changed != nil && after != nil && t.after.rules != nil {
-			if rule, certain := changed.Rule(after); rule != nil || !certain {
+		if changed != nil && after != nil && !certain {
+			if rule, sure := changed.Rule(after); rule != nil || !sure {
 				t.countUncertain(after, changedRules)
 			}
 		}
@@ -237,11 +237,10 @@ func (t *Tally) addAll(ctx context.Context, restored *fsm.Tables) error {
 	return err
 }
 
-// countUncertain counts a device that a changed rule may match, if its record cannot tell where it will go.
+// countUncertain counts a device whose record cannot tell where it will go, and that a changed rule may lead elsewhere.
 func (t *Tally) countUncertain(d *fsm.Device, changed []fsm.Rule) {
 	home := t.nameAfter(d.Cluster)
-	_, certain := t.after.rules.Rule(d)
-	if !certain && slices.ContainsFunc(changed, func(r fsm.Rule) bool {
+	if slices.ContainsFunc(changed, func(r fsm.Rule) bool {
 		return r.Cluster != home || r.Node != "" || t.after.topo.Rules.Find(r.Name) < 0
 	}) {
 		t.uncertain.add(string(d.Key))

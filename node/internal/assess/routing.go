@@ -54,19 +54,29 @@ type destination struct {
 // findDestination follows the precedence of route.Decide with what a record knows. Where that is not enough for the
 // rules, it assumes the rule that matched the device's last connection.
 func (r *routing) findDestination(d *fsm.Device) destination {
+	rule, _ := r.findDecidingRule(d)
+	return r.followRule(d, rule)
+}
+
+// findDecidingRule returns the rule that decides about a device, nil if none does, and whether its record is enough to tell.
+func (r *routing) findDecidingRule(d *fsm.Device) (rule *fsm.Rule, certain bool) {
+	if r.rules == nil {
+		return nil, true
+	}
+	if rule, certain = r.rules.Rule(d); !certain {
+		rule = r.topo.RuleOf(d.Tenant)
+	}
+	return rule, certain
+}
+
+func (r *routing) followRule(d *fsm.Device, rule *fsm.Rule) destination {
 	c, ruleNode := r.topo.ClusterByID(d.Cluster), fsm.NodeName("")
-	if r.rules != nil {
-		rule, certain := r.rules.Rule(d)
-		if !certain {
-			rule = r.topo.RuleOf(d.Tenant)
-		}
-		switch {
-		case rule == nil:
-		case rule.Action == fsm.RuleRefuse:
-			return destination{obstacle: refusedByRule}
-		case rule.Action == fsm.RuleCluster:
-			c, ruleNode = r.topo.Cluster(rule.Cluster), rule.Node
-		}
+	switch {
+	case rule == nil:
+	case rule.Action == fsm.RuleRefuse:
+		return destination{obstacle: refusedByRule}
+	case rule.Action == fsm.RuleCluster:
+		c, ruleNode = r.topo.Cluster(rule.Cluster), rule.Node
 	}
 	if c == nil && !r.topo.Settings.Unknown.Lasting() {
 		return destination{obstacle: leftToPolicy}

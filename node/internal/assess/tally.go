@@ -106,16 +106,19 @@ func (t *Tally) AddChanged(key fsm.DeviceKey, after *fsm.Device) {
 	}
 }
 
-// addDevice counts a device by its record before and after. after is nil if it has none then.
-func (t *Tally) addDevice(h *fsm.Holding, after *fsm.Device, untracked bool) {
+// addDevice counts a device by its record before and after. after is nil if it has none then. It reports whether that
+// record tells which rule will decide.
+func (t *Tally) addDevice(h *fsm.Holding, after *fsm.Device, untracked bool) (certain bool) {
 	if after == nil {
 		after = &fsm.Device{Key: h.Key, Origin: fsm.OriginPlaced, Tenant: h.Tenant}
 	}
-	p := path{was: t.before.findDestination(&h.Device), to: t.after.findDestination(after), untracked: untracked}
+	rule, certain := t.after.findDecidingRule(after)
+	p := path{was: t.before.findDestination(&h.Device), to: t.after.followRule(after, rule), untracked: untracked}
 	if h.Pin != 0 || after.Pin != 0 {
 		t.countPin(h, after, &p)
 	}
 	t.addPath(h, p)
+	return certain
 }
 
 func (t *Tally) countPin(h *fsm.Holding, after *fsm.Device, p *path) {
