@@ -180,7 +180,6 @@ one-broker: build ## seeded histories at one Mosquitto and through three gateway
 	$(JUDGE) $(JUDGEFLAGS)
 
 one-broker-long: build ## the same with new seeds for hours, JUDGETIME=2h; failing histories are shrunk into build/one-broker
-	mkdir -p build/one-broker
 	$(JUDGE) -seeds $$(date +%s) -duration $(JUDGETIME) -shrink 60 -keep '$(CURDIR)/build/one-broker' $(JUDGEFLAGS)
 
 compare: build ## the table of docs/reference/benchmarks.md, beside HAProxy: about 40 minutes; COMPARE=quick about 6

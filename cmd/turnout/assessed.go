@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -122,7 +124,7 @@ func lacksParameter(err error, name string) bool {
 
 // runDry prints a dry run. It fails if the change itself would.
 func runDry[R any](a *app, k *changeFlags, c assessedChange[R]) error {
-	res, err := sendChange(k, c, true)
+	res, err := sendDryRun(a, k, c)
 	if err != nil {
 		return err
 	}
@@ -147,14 +149,41 @@ func runDry[R any](a *app, k *changeFlags, c assessedChange[R]) error {
 // isBlocked reports whether the gateway is going to refuse the change.
 func (k *changeFlags) isBlocked(found *client.Assessment) bool { return found.Blocks() && !k.force }
 
-// slowDryRun is how long the dry run before a question may take without a word.
+// slowDryRun is how long a dry run may take without a word.
 const slowDryRun = 2 * time.Second
+
+// sendDryRun tells a person at a terminal for how long a slow dry run has been running.
+func sendDryRun[R any](a *app, k *changeFlags, c assessedChange[R]) (R, error) {
+	if a.canAsk() {
+		defer reportWaiting(a.stderr, "checking what the change would lose", slowDryRun)()
+	}
+	return sendChange(k, c, true)
+}
+
+// reportWaiting prints a line with the elapsed time after each period, until stop is called.
+func reportWaiting(w io.Writer, what string, period time.Duration) (stop func()) {
+	var printing sync.WaitGroup
+	ticker, done, began := time.NewTicker(period), make(chan struct{}), time.Now()
+	printing.Go(func() {
+		for {
+			select {
+			case <-done:
+				return
+			case <-ticker.C:
+				fmt.Fprintf(w, "%s ... %s\n", what, time.Since(began).Round(time.Second))
+			}
+		}
+	})
+	return func() {
+		ticker.Stop()
+		close(done)
+		printing.Wait()
+	}
+}
 
 // confirmChange makes a dry run, and asks if it has findings. It returns nil if the change is to be made.
 func confirmChange[R any](ctx context.Context, a *app, k *changeFlags, c assessedChange[R]) error {
-	slow := time.AfterFunc(slowDryRun, func() { fmt.Fprintln(a.stderr, "checking what the change would lose ...") })
-	res, err := sendChange(k, c, true)
-	slow.Stop()
+	res, err := sendDryRun(a, k, c)
 	switch p, refused := errors.AsType[*client.Problem](err); {
 	case errors.Is(err, errNoDryRun):
 		return nil

@@ -295,6 +295,10 @@ func TestImportSources(t *testing.T) {
 		if r.code != exitOK || r.stderr != want || r.stdout != "250000 devices written, last committed line 250000\n" {
 			t.Errorf("exit code %d, stdout %q, stderr %q", r.code, r.stdout, r.stderr)
 		}
+		r = run(t, nil, "", "device", "import", file, "--dry-run", "--url", g.URL)
+		if !strings.HasPrefix(r.stderr, strings.ReplaceAll(want, "sent", "checked")) {
+			t.Errorf("dry run: stderr %q", r.stderr)
+		}
 	})
 	t.Run("connection breaks off", func(t *testing.T) {
 		g := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

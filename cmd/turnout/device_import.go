@@ -116,11 +116,15 @@ func (a *app) importList(
 	send := func(o client.WriteOptions) (res client.ImportResult, err error) {
 		lines := list.Objects()
 		defer lines.Close()
+		verb := "sent"
 		if o.DryRun {
-			res, err = cl.PreviewImport(ctx, lines)
+			verb = "checked"
+		}
+		note := func(n int) { fmt.Fprintf(a.stderr, "turnout: device import: %d lines %s\n", n, verb) }
+		progress := &progressReader{from: lines, report: note}
+		if o.DryRun {
+			res, err = cl.PreviewImport(ctx, progress)
 		} else {
-			note := func(n int) { fmt.Fprintf(a.stderr, "turnout: device import: %d lines sent\n", n) }
-			progress := &progressReader{from: lines, report: note}
 			res, err = cl.ImportDevicesWith(ctx, progress, client.ImportOptions{SkipRejected: skip}, o)
 		}
 		if !warned && !lacksParameter(err, "dry_run") { // a dry run and the real one have the same warnings

@@ -81,6 +81,22 @@ func BenchmarkDryRun(b *testing.B) {
 			}
 			return assess(&fsm.ReplaceRules{Rules: []fsm.Rule{rule}})()
 		}},
+		{"restore", func() (int, error) { // without reading the backup
+			found, err := m.assessor.AssessRestore(b.Context(), w.Tables, true)
+			if err != nil {
+				return 0, err
+			}
+			return 1 - len(found.Findings), nil // the same tables are harmless
+		}},
+		{"import", func() (int, error) { // without reading the list
+			add, finish := m.assessor.AssessList(true)
+			east := w.Topology().Cluster("east").ID
+			for i := range *benchRecords {
+				d := fsm.Device{Key: key(i), Cluster: east, Origin: fsm.OriginAssigned}
+				add(d.Key, &d)
+			}
+			return len(finish(b.Context()).Relocations), nil
+		}},
 		{"stop-check", func() (int, error) {
 			check, err := m.assessor.CheckStop(b.Context(), w.Topology().Cluster("west").ID, 0)
 			return len(check.Findings), err

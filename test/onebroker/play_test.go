@@ -58,6 +58,11 @@ func TestOneBroker(t *testing.T) {
 	defer stop()
 	c := &court{ctx: ctx, ports: make(chan []int, *atOnce), excused: map[string]int{}}
 	c.steps = map[bool]map[Action]map[Outcome]int{false: {}, true: {}}
+	if *keep != "" {
+		if err := os.MkdirAll(*keep, 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
 	for range *atOnce {
 		ports, err := harness.FreePorts(PortCount)
 		if err != nil {
