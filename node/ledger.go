@@ -30,6 +30,12 @@ func (n *Node) followRestores(ctx context.Context) {
 	}
 }
 
+func (n *Node) watchStalls(ctx context.Context) {
+	if n.awaitParts(ctx) == nil {
+		n.fence.WatchStalls(ctx, n.peer.Barrier)
+	}
+}
+
 func (n *Node) repairPlaces(ctx context.Context) {
 	if n.awaitParts(ctx) == nil {
 		n.ledger.RepairPlaces(ctx, ledger.Repair{

@@ -162,6 +162,7 @@ func (n *Node) openListeners(ctx context.Context) (context.Context, error) {
 	n.wg.Go(func() { n.fleet.Charts().History.Run(duties, newFigures(n.gateway.Figures, n.tables.Index).sample) })
 	n.wg.Go(func() { n.followRestores(duties) })
 	n.wg.Go(func() { n.repairPlaces(duties) })
+	n.wg.Go(func() { n.watchStalls(duties) })
 	n.wg.Go(func() { n.watchIdentity(duties) })
 	n.wg.Go(func() { followLoads(duties, n.tables, n.fleet.ClusterSessions, n.gateway.SetClusterLoads) })
 	n.wg.Go(func() { n.fleet.Events().Run(duties) })

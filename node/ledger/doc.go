@@ -9,7 +9,8 @@
 //     That includes messages to groups which it keeps while that broker is down ([Fence.WatchGroups]).
 //
 // Commands and application messages pass [Fence.BeginPublish], which counts a publish before it reads the place. So a
-// publish either sees the switch, or the confirmation waits for it.
+// publish either sees the switch, or the confirmation waits for it. After a freeze of the process, publishes first
+// wait for the tables ([Fence.WatchStalls]).
 //
 // A switch counts only if the session is still where the gateway's tables had it, so a gateway that has stalled takes no
 // session back. [Ledger.RepairPlaces] ends any remaining difference between a connection and the tables.

@@ -43,6 +43,7 @@ type Fence struct {
 	tables   *fsm.Tables
 	handOver atomic.Pointer[transit.Link] // nil unless an upgrade runs
 	keeps    atomic.Pointer[func(fsm.Place) bool]
+	stalls   stallGuard
 
 	mu       sync.Mutex // guards the rest
 	inFlight map[fsm.DeviceKey][]*flight
@@ -96,6 +97,9 @@ func (f *Fence) listKeeping(orders []order) (positions []int) {
 func (f *Fence) BeginPublish(ctx context.Context, key fsm.DeviceKey, retain bool) (_ fsm.Place, done func(), _ error) {
 	if f == nil || !f.tables.Topology().CarriesSessions() {
 		return fsm.Place{}, func() {}, nil
+	}
+	if !f.stalls.await(ctx) {
+		return fsm.Place{}, nil, fsm.ErrPlaceUncertain
 	}
 	p := &flight{retain, make(chan struct{})}
 	for held := f.admit(key, p); held != nil; held = f.admit(key, p) {

@@ -115,3 +115,45 @@ func TestSwitchWaitsForAKeptGroupMessage(t *testing.T) {
 		}
 	})
 }
+
+// The tick of a frozen process is overdue, and so is that of one which waits for the leader afterwards.
+func TestPublishesWaitForTheTablesAfterAFreeze(t *testing.T) {
+	simulate(t, func(w *world) {
+		if w.isHeld(false) {
+			w.t.Fatal("a publish waits although nobody watches for stalls")
+		}
+		w.fence.stalls.noteTick(time.Now().Add(-4 * time.Second))
+		place := make(chan fsm.Place)
+		go func() {
+			at, done, _ := w.fence.BeginPublish(w.t.Context(), pump.Key, false)
+			done()
+			place <- at
+		}()
+		synctest.Wait()
+		if err := w.Switch(w.t.Context(), connectAt(east)); err != nil {
+			w.t.Fatal(err)
+		}
+		w.fence.stalls.noteTick(time.Now())
+		if at := <-place; at != east {
+			w.t.Errorf("the message went to %v, which the device has left", at)
+		}
+	})
+}
+
+func TestRunningProcessHoldsNoPublish(t *testing.T) {
+	simulate(t, func(w *world) {
+		ctx, cancel := context.WithCancel(w.t.Context())
+		defer cancel()
+		go w.fence.WatchStalls(ctx, func(context.Context) (uint64, error) {
+			w.t.Error("the leader was asked without a stall")
+			return 0, nil
+		})
+		for range 20 {
+			time.Sleep(stallLimit / 3)
+			over, end := context.WithCancel(ctx)
+			if end(); !w.fence.stalls.await(over) {
+				w.t.Fatal("a publish waits")
+			}
+		}
+	})
+}

@@ -91,6 +91,9 @@ func (r *Router) Route(
 
 // findLegs returns where a message goes now. done may be nil, and may come with an error.
 func (r *Router) findLegs(ctx context.Context, topic string, retain bool) (legs []fsm.Leg, done func(), _ error) {
+	if !r.Fence.AwaitTables(ctx) {
+		return nil, nil, fsm.ErrPlaceUncertain
+	}
 	facts, to, err := r.findDevice(ctx, topic)
 	if facts.Key == "" {
 		legs, err = r.findOtherLegs()
