@@ -182,7 +182,7 @@ func (o *operator) isHarmless(step Step) bool {
 	case len(selectSteps(o.round, slices.Concat(gatewayFaults, brokerFaults)...)) > 0:
 		return false
 	case step.Do == Reload:
-		return true
+		return !o.moving
 	case !isWholeFleet || wasWarned || !allAreThere(true):
 		return false
 	case step.Do == Remove || step.Do == Retire || step.Do == Evacuate:

@@ -23,6 +23,7 @@ type operator struct {
 	// A round has one change, and only that one uses these.
 	backup    []byte
 	drained   string // a node, until the round ends
+	moving    bool   // a move was open when the backup of a reload was taken, so that backup may be outdated
 	confined  bool   // messages to groups go to one cluster
 	uncarried string // the cluster that does not carry sessions yet
 
@@ -99,6 +100,10 @@ func (o *operator) playChange(ctx context.Context, step Step) (Outcome, error) {
 	case Restore:
 		r = o.restoreBackup(o.backup)
 	case Reload:
+		_ = o.call(o.through, func(api *client.Client) error {
+			o.moving = !haveMovesEnded(ctx, api)
+			return nil
+		})
 		r = o.restoreBackup(o.saveBackup(ctx))
 	case Confine:
 		outcome := o.take(ctx, step, setOtherTopics(client.OtherTopics{Policy: "cluster", Cluster: step.What}))
@@ -141,14 +146,18 @@ func (o *operator) saveBackup(ctx context.Context) []byte {
 	return backup.Bytes()
 }
 
+func haveMovesEnded(ctx context.Context, api *client.Client) bool {
+	moves, err := api.Moves(ctx)
+	open := []string{"waiting", "running", "reverting"}
+	return err == nil && (len(moves.Items) == 0 || !slices.Contains(open, moves.Items[0].State))
+}
+
 // follow waits for a while until the devices of a move or a drain have left, as --follow does.
 func (o *operator) follow(ctx context.Context, step Step) {
 	hasEnded := func(api *client.Client) bool {
 		switch step.Do {
 		case Move, Revert, Rebalance:
-			moves, err := api.Moves(ctx)
-			open := []string{"waiting", "running", "reverting"}
-			return err == nil && (len(moves.Items) == 0 || !slices.Contains(open, moves.Items[0].State))
+			return haveMovesEnded(ctx, api)
 		case Drain:
 			check, err := api.CheckStop(ctx, clusters[0], step.Who)
 			return err == nil && !hasKind(check.Findings, "devices_connected")
