@@ -22,6 +22,9 @@ const (
 
 // Recorder appends events to the file of one writer. Its methods may be called from any goroutine.
 type Recorder struct {
+	// Observe, unless nil, sees each event, one at a time. Set it before the first Add.
+	Observe func(Event)
+
 	writer string
 
 	mu   sync.Mutex
@@ -51,6 +54,9 @@ func (r *Recorder) Add(e Event) {
 	defer r.mu.Unlock()
 	if e.At == 0 {
 		e.At = Now() // under the lock: the lines of a file are in order
+	}
+	if r.Observe != nil {
+		r.Observe(e)
 	}
 	line, err := json.Marshal(e)
 	if err == nil {

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -20,6 +21,32 @@ import (
 	"github.com/turnout-mqtt/turnout/test/harness/fleet"
 	"github.com/turnout-mqtt/turnout/test/linear"
 )
+
+// variety counts events as they are recorded. Reading the files instead would take longer each time, because they grow
+// meanwhile, and with the race detector it would keep a processor busy for minutes.
+type variety struct {
+	mu                 sync.Mutex
+	writes, operations int
+	byRule, byMove     bool
+}
+
+func (v *variety) add(e history.Event) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	switch done := e.Outcome == history.Done; e.Kind {
+	case history.Write:
+		v.writes++
+		v.byRule, v.byMove = v.byRule || done && e.Name == history.ByRule, v.byMove || done && e.Name == history.ByMove
+	case history.Operation:
+		v.operations++
+	}
+}
+
+func (v *variety) isEnough() (bool, string) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.writes >= 5 && v.operations >= 20 && v.byRule && v.byMove, fmt.Sprint(v.writes, v.operations, v.byRule, v.byMove)
+}
 
 // TestLoadThroughGateway has the whole load work through one gateway in this process, with nothing broken, and has the checker judge it: everything that
 // it judges by is written down, and nothing of it is wrong.
@@ -60,6 +87,8 @@ func TestLoadThroughGateway(t *testing.T) {
 
 	record, err := history.NewRecorder(dir, "load")
 	must(err)
+	var seen variety
+	record.Observe = seen.add
 	l := &load{record: record, config: loadConfig{
 		Seed: 1, Entrance: g.MQTT(), Admin: g.URL(), Gateways: map[string]string{g.Name: g.URL()}, Devices: 11, Arrival: 200 * time.Millisecond, Life: time.Second,
 		Pace: 20 * time.Millisecond, Stay: 200 * time.Millisecond, Clusters: []string{"red", "blue"}, Values: values, Clients: 2, Epoch: time.Second,
@@ -69,23 +98,7 @@ func TestLoadThroughGateway(t *testing.T) {
 	nemesis.Add(history.Event{Kind: history.FaultEnd, Fault: 1, Name: "none", Quorum: true})
 	nemesis.Add(history.Event{Kind: history.RunEnd})
 	must(l.start(ctx))
-	must(harness.Eventually(ctx, "writes of each sort", func() (bool, string) {
-		events, err := history.Read(dir)
-		if err != nil {
-			return false, err.Error()
-		}
-		writes, operations, led := 0, 0, map[string]bool{}
-		for _, e := range events {
-			switch e.Kind {
-			case history.Write:
-				writes++
-				led[e.Name] = led[e.Name] || e.Outcome == history.Done
-			case history.Operation:
-				operations++
-			}
-		}
-		return writes >= 5 && operations >= 20 && led[history.ByRule] && led[history.ByMove], fmt.Sprint(writes, operations, led)
-	}))
+	must(harness.Eventually(ctx, "writes of each sort", seen.isEnough))
 	nemesis.Add(history.Event{Kind: history.RestEnd})
 	for _, step := range []func(context.Context) error{l.quiesce, l.finish} {
 		w := httptest.NewRecorder()
