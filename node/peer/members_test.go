@@ -326,7 +326,7 @@ func TestFollowerFarBehind(t *testing.T) {
 	for part := range errs {
 		sending.Go(func() {
 			for i := part * batch; i < records && errs[part] == nil; i += len(errs) * batch {
-				_, errs[part] = first.Propose(t.Context(), blockMany(i, batch))
+				errs[part] = proposeUntilKnown(t.Context(), first, blockMany(i, batch))
 			}
 		})
 	}
@@ -334,6 +334,7 @@ func TestFollowerFarBehind(t *testing.T) {
 	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)
 	}
+	first = leader(t, rest...)
 	if err := first.raft.Load().Snapshot().Error(); err != nil {
 		t.Fatal(err)
 	}
@@ -355,6 +356,18 @@ func TestFollowerFarBehind(t *testing.T) {
 		t.Errorf("the log begins at %d: no snapshot was sent (%v)", begins, err)
 	}
 	w.kept(f.all...)
+}
+
+// proposeUntilKnown repeats a write that may be applied twice, for as long as an election hides its outcome.
+func proposeUntilKnown(ctx context.Context, g *gateway, c fsm.Command) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for {
+		_, err := g.Propose(ctx, c)
+		if code := fsm.CodeOf(err); code != fsm.CodeUnknown && code != fsm.CodeNoLeader || ctx.Err() != nil {
+			return err
+		}
+	}
 }
 
 // blockMany is a write that leaves n device records.
