@@ -36,7 +36,7 @@ type source struct {
 	denies        bool // the broker said so, when it was first asked
 	accepted      bool // it has accepted the login
 	refusedBefore bool // it refused the login of an earlier connection
-	wasDown       bool // an earlier connection could not reach it
+	wasDown       bool // an earlier connection could not reach it, or a gateway kept messages for it
 	erased        bool // it has accepted a clean start
 	swept         bool // see sweep
 
@@ -204,11 +204,23 @@ func (s *source) advance() {
 		t.layer.abandonIDs(&s.feed)
 	}
 	s.feed.blocking = !t.unordered && s.isWorthWaitingFor()
-	marker := s.proof.echo.passedOn
-	if s.outcome != s.reported && !t.announced.IsZero() && (marker == 0 || s.state == closed) {
-		s.reported = s.outcome
-		t.notes.record(fsm.SessionChange{Left: s.place, Outcome: s.outcome, Marker: marker})
+	outcome, marker := s.chooseReport(), s.proof.echo.passedOn
+	if outcome != s.reported && !t.announced.IsZero() && (marker == 0 || s.state == closed) {
+		s.reported = outcome
+		t.notes.record(fsm.SessionChange{Left: s.place, Outcome: outcome, Marker: marker})
 	}
+}
+
+// chooseReport returns the outcome for the tables. A broker that answers this gateway still counts as unreachable while
+// some gateway may keep group messages for it. Only that outcome makes the next connection hold newer messages until
+// its own switch has an answer.
+func (s *source) chooseReport() fsm.CarryOutcome {
+	t := s.t
+	mayBeKept := t.kept || (s.wasDown || s.retried) && !t.isSwitched() && t.switchFailed.IsZero()
+	if mayBeKept && s.breaks < maxBreaks && (s.outcome == fsm.CarryUnconfirmed || s.outcome == fsm.CarryInterrupted) {
+		return fsm.CarryUnreachable
+	}
+	return s.outcome
 }
 
 func (s *source) isBusy() bool { return s.state != closed || s.feed.open > 0 || !s.retryAt.IsZero() }

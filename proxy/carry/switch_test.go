@@ -43,6 +43,70 @@ func TestBrokerThatWasDownGetsTimeForTheSwitch(t *testing.T) {
 	device.expectNothing()
 }
 
+// West is back before the gateway that keeps a group message for it has noticed. The device moves on in between.
+func TestKeptGroupMessageComesFirstAfterAnotherMove(t *testing.T) {
+	w := newWorld(t, mqtt.V5, 1)
+	w.kept.Store(true)
+	w.shorten(&w.carrier.timing.retry)
+	device, east := w.arrive("east", false)
+	w.resume("west").close()
+	east.grant(1)
+	device.expect(w.connack(true, 0))
+	west := w.resume("west")
+	west.send(w.connack(true, 0))
+	w.awaitProof("a failed switch", func(p *proof) bool { return p.source.state == draining && p.source.t.kept })
+	device.close()
+	west.expect(disconnect)
+	west.close()
+	await.True(t, "the end of the transfer", func() bool { return w.carrier.Running() == 0 })
+
+	w.undecided.Store(true)
+	device, north := w.arrive("north", false)
+	west, east = w.resume("west"), w.resume("east")
+	west.send(w.connack(true, 0))
+	east.send(w.connack(true, 0))
+	north.grant(1)
+	device.expect(w.connack(true, 0))
+	w.awaitProof("an empty queue", func(p *proof) bool { return p.caughtUp })
+	east.send(w.message(0, 0, "second"))
+	await.True(t, "the message of east", func() bool {
+		return w.inspect(func(t *transfer) bool { return !t.holder.proof.lastMessage.Before(t.greeted) })
+	})
+	device.expectNothing()
+	west.send(w.message(0, 0, "first"))
+	device.expect(w.message(0, 0, "first"))
+}
+
+// The outcome tells the next connection whether newer messages must wait for the switch.
+func TestBrokerCountsAsUnreachableWhileMessagesMayBeKept(t *testing.T) {
+	for name, c := range map[string]struct {
+		before, want    fsm.CarryOutcome
+		kept, undecided bool
+	}{
+		"only a gateway misses the broker": {before: fsm.CarryStarted, kept: true, want: fsm.CarryUnreachable},
+		"no answer after an outage":        {before: fsm.CarryUnreachable, undecided: true, want: fsm.CarryUnreachable},
+		"no answer without an outage":      {before: fsm.CarryStarted, undecided: true, want: fsm.CarryInterrupted},
+		"a gateway is silent":              {before: fsm.CarryUnreachable, want: fsm.CarryInterrupted},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, mqtt.V5, 1)
+			w.Note(fsm.SessionChange{Owner: pump, At: w.place("east"), Connect: true, Left: w.place("west"), Outcome: c.before}, nil)
+			w.unconfirmed.Store(true)
+			w.kept.Store(c.kept)
+			w.undecided.Store(c.undecided)
+			device, _ := w.arrive("east", true)
+			west := w.resume("west")
+			west.send(w.connack(true, 0), w.message(1, 1, "unacknowledged"))
+			device.expect(w.connack(true, 0), w.message(1, 1, "unacknowledged"))
+			w.awaitProof("the answer", func(p *proof) bool { return c.undecided || !p.source.t.switchFailed.IsZero() })
+			device.close()
+			west.expect(disconnect)
+			west.close()
+			w.expectOutcome("west", c.want)
+		})
+	}
+}
+
 func TestCleanStartIsAnsweredOnceTheSwitchIsWritten(t *testing.T) {
 	w := newWorld(t, mqtt.V5, 1)
 	w.connect.CleanStart = true

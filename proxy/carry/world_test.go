@@ -48,6 +48,7 @@ type world struct {
 	connect     mqtt.Connect
 	unconfirmed atomic.Bool // Switch fails
 	kept        atomic.Bool // it does because a gateway keeps a message
+	undecided   atomic.Bool // Switch does not return
 	leaderless  atomic.Bool // notes are lost
 	prepared    atomic.Bool // Prepare, which copies retained messages, was called
 	upstream    *event.Conn // of the last session
@@ -110,7 +111,11 @@ func (w *world) Prepare(_ context.Context, o fsm.SessionOwner, _ fsm.Place) ([]f
 	return w.tables.Subscriptions(o)
 }
 
-func (w *world) Switch(context.Context, fsm.SessionChange) error {
+func (w *world) Switch(ctx context.Context, _ fsm.SessionChange) error {
+	if w.undecided.Load() {
+		<-ctx.Done()
+		return ctx.Err()
+	}
 	if w.kept.Load() {
 		return fsm.ErrMessagesKept
 	}
