@@ -107,8 +107,9 @@ func (t *Tally) reportApplications(ctx context.Context) {
 			}
 		}
 	}
+	replaced := t.listReplacedLegs()
 	var list client.ApplicationList
-	if len(forgotten)+len(crossings)+len(t.opened) > 0 {
+	if len(forgotten)+len(replaced)+len(crossings)+len(t.opened) > 0 {
 		list = t.assessor.listApplications(ctx, t.single && !t.DryRun)
 		running := slices.DeleteFunc(slices.Clone(list.Missing), func(id string) bool {
 			return !t.assessor.o.IsRunning(fsm.GatewayID(id))
@@ -121,6 +122,8 @@ func (t *Tally) reportApplications(ctx context.Context) {
 				t.report.add(t.wordForgottenQueue(&a, leg), a.asGroup())
 			}
 		}
+		t.reportReplacedBrokers(&a, replaced)
+		t.reportForgottenSessionNodes(&a)
 		t.reportReach(&a, crossings)
 		if a.subscribes() && !t.reportMissingLegs(&a) && a.record.Left != 0 && t.splitsQueue(&a) {
 			t.report.add(ofApplications(applicationOrder, "after the absence of", "the messages of a moved device may arrive in another order",
@@ -139,6 +142,31 @@ func (t *Tally) wordForgottenQueue(a *application, leg fsm.Leg) wording {
 	w := ofApplications(applicationQueue, "messages for", fmt.Sprintf("may wait in %s, and will be lost", where), connectOrRemove)
 	w.blocks = true
 	return w
+}
+
+// reportReplacedBrokers reports the queues at legs that may lead elsewhere. The tables go on believing that such a leg
+// has the subscriptions, because a new address usually is the same broker.
+func (t *Tally) reportReplacedBrokers(a *application, replaced []fsm.Leg) {
+	for _, leg := range replaced {
+		if a.hasQueueAt(t.before.topo, leg) {
+			t.report.add(ofApplications(brokerReplaced, "", fmt.Sprintf("will lose the messages that wait in %s, and miss new "+
+				"ones until the next connection, if that is another broker afterwards",
+				describePlace(t.before.topo, fsm.Place(leg))), connectOrRemove), a.asGroup())
+		}
+	}
+}
+
+// reportForgottenSessionNodes reports an absent application whose session ends with a removed node. A connected one
+// moves to another node by itself.
+func (t *Tally) reportForgottenSessionNodes(a *application) {
+	if !a.subscribes() || a.record.Left == 0 {
+		return
+	}
+	for _, l := range a.record.Legs {
+		if at := (fsm.Place{Cluster: l.Leg.Cluster, Node: l.At}); l.Subscribed && t.forgetsSessionNode(at) {
+			t.report.add(t.wordEndingSessions(applicationSession, "application", at), a.asGroup())
+		}
+	}
 }
 
 // reportReach reports the clusters that get devices which an application hears today, and would not hear there.
@@ -232,6 +260,9 @@ func (t *Tally) reportMissingLegs(a *application) (found bool) {
 		if t.AwaitsApplications {
 			w = ofApplications(applicationAwaited, "the move would wait for the subscriptions of", "in "+where,
 				"connect or remove the application; with --force, it misses messages instead")
+		}
+		if a.record.Left == 0 {
+			w.remedy = `the application is connected, and "turnout application show" says why it misses this broker`
 		}
 		t.report.add(w, a.asGroup())
 		found = true

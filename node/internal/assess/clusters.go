@@ -58,6 +58,11 @@ func (t *Tally) reportTopology(ctx context.Context, records func(fsm.ClusterID) 
 
 func sharesSessions(c *fsm.Cluster) bool { return c.Spec.NotSticky || c.Spec.NodesShare() }
 
+// keepsSessionsPerNode reports whether a session ends with its node, although the other nodes can take it over until then.
+func keepsSessionsPerNode(c *fsm.Cluster) bool {
+	return (c.Spec.Driver == fsm.DriverEMQX || c.Spec.Driver == fsm.DriverEMQX4) && c.Spec.NodesShare()
+}
+
 // hasOtherSource reports whether a cluster learns its nodes somewhere else than before.
 func hasOtherSource(old, now *fsm.ClusterSpec) bool {
 	shared := slices.ContainsFunc(now.ManagementURLs, func(url string) bool { return slices.Contains(old.ManagementURLs, url) })
@@ -196,15 +201,38 @@ func listChangedRules(before, after *fsm.Topology) (changed []fsm.Rule) {
 	return changed
 }
 
-// listReaddressed returns the nodes that keep their id and get another address.
+func keepsAnAddress(old, now *fsm.Cluster) bool {
+	return slices.ContainsFunc(now.Nodes, func(n fsm.Node) bool {
+		return slices.ContainsFunc(old.Nodes, func(was fsm.Node) bool { return was.Address == n.Address })
+	})
+}
+
+// listReplacedLegs returns the legs that stay in the tables, and may lead to other brokers.
+func (t *Tally) listReplacedLegs() (legs []fsm.Leg) {
+	if t.before == t.after {
+		return nil
+	}
+	readdressed := t.listReaddressed()
+	for _, old := range t.before.topo.Clusters {
+		c := t.after.topo.ClusterByID(old.ID)
+		for _, n := range old.Nodes {
+			if c != nil && (readdressed[n.ID] != nil || hasOtherSource(&old.Spec, &c.Spec)) {
+				legs = append(legs, old.LegOf(n.ID))
+			}
+		}
+	}
+	return slices.Compact(legs)
+}
+
+// listReaddressed returns the nodes that keep their id and get another address, unless another node has their sessions.
 func (t *Tally) listReaddressed() map[fsm.NodeID]*group {
 	nodes := map[fsm.NodeID]*group{}
 	for _, old := range t.before.topo.Clusters {
 		c := t.after.topo.ClusterByID(old.ID)
+		if c == nil || c.Spec.NodesShare() && keepsAnAddress(old, c) {
+			continue
+		}
 		for _, was := range old.Nodes {
-			if c == nil || c.Spec.NodesShare() {
-				break
-			}
 			if n, kept := c.Node(was.ID); kept && was.Address != "" && n.Address != was.Address {
 				nodes[n.ID] = &group{}
 			}

@@ -17,6 +17,7 @@ type kind struct{ code, severity string }
 var (
 	sessionsLeft         = kind{"sessions_left", client.SeverityLoss}
 	sessionsAbandoned    = kind{"sessions_abandoned", client.SeverityLoss}
+	sessionsWaiting      = kind{"sessions_waiting", client.SeverityLoss}
 	sessionsUnplaced     = kind{"sessions_unplaced", client.SeverityUnknown}
 	sessionsUntracked    = kind{"sessions_untracked", client.SeverityWarning}
 	subscriptionsUnknown = kind{"subscriptions_unknown", client.SeverityUnknown}
@@ -33,6 +34,7 @@ var (
 	pinsLost             = kind{"pins_lost", client.SeverityWarning}
 	pinsHold             = kind{"pins_hold", client.SeverityWarning}
 	applicationQueue     = kind{"application_queue", client.SeverityLoss}
+	applicationSession   = kind{"application_session", client.SeverityLoss}
 	applicationAway      = kind{"application_away", client.SeverityLoss}
 	applicationAwaited   = kind{"application_awaited", client.SeverityWarning}
 	applicationOrder     = kind{"application_order", client.SeverityWarning}
@@ -44,10 +46,8 @@ var (
 var (
 	devicesConnected   = kind{"devices_connected", client.SeverityLoss}
 	devicesExpected    = kind{"devices_expected", client.SeverityWarning}
-	sessionsWaiting    = kind{"sessions_waiting", client.SeverityLoss}
 	sessionsUnrecorded = kind{"sessions_unrecorded", client.SeverityUnknown}
 	retainedWaiting    = kind{"retained_waiting", client.SeverityUnknown}
-	applicationSession = kind{"application_session", client.SeverityLoss}
 )
 
 const maxExamples = 5

@@ -78,9 +78,13 @@ func (t *Tally) reportSessions(ctx context.Context) {
 			w.after += " if they connect there before the change reaches them"
 			t.report.add(w, n.devices)
 		}
-		t.report.add(ofDevices(sessionsUntracked, "will keep a persistent session that the tables forget: until the next "+
-			"connection, later changes neither carry nor count it",
-			"keep the records and the names of the nodes, or let the devices connect before the next change"), n.persistent)
+		if n.endsLater {
+			t.report.add(t.wordEndingSessions(sessionsWaiting, "device", p.session), n.persistent)
+		} else {
+			t.report.add(ofDevices(sessionsUntracked, "will keep a persistent session that the tables forget: until the next "+
+				"connection, later changes neither carry nor count it",
+				"keep the records and the names of the nodes, or let the devices connect before the next change"), n.persistent)
+		}
 		switch {
 		case n.fate == fateUnchanged && n.wasDue:
 			t.reportDueRetained(&p, n)
@@ -92,9 +96,8 @@ func (t *Tally) reportSessions(ctx context.Context) {
 			}
 		case p.session.Cluster == 0 && p.was.Cluster != 0:
 			from := t.before.topo.ClusterByID(p.was.Cluster)
-			if n.relocates && from.Spec.CarrySessions || t.losesBroker(from) {
-				t.report.add(ofDevices(sessionsUnplaced, fmt.Sprintf("never connected through a gateway, and may lose a "+
-					"session and retained messages at a node of cluster %s", from.Name), "let them connect first"), n.devices)
+			if n.relocates && (from.Spec.CarrySessions || !p.passedOn) || t.losesBroker(from) {
+				t.report.add(wordUnplaced(from), n.devices)
 			}
 		}
 	}
@@ -104,6 +107,25 @@ func (t *Tally) reportSessions(ctx context.Context) {
 	t.reportHeld()
 	if t.DryRun {
 		t.tryChannels(ctx, channels)
+	}
+}
+
+// wordUnplaced words the finding for devices that may have used the brokers of a cluster before they were imported.
+func wordUnplaced(c *fsm.Cluster) wording {
+	remedy := "let them connect first"
+	if !c.Spec.CarrySessions {
+		remedy = fmt.Sprintf(`turn on "turnout cluster set %s --carry-sessions", and let them connect first`, c.Name)
+	}
+	return ofDevices(sessionsUnplaced, fmt.Sprintf("never connected to cluster %s through a gateway, and may lose a session "+
+		"and retained messages there", c.Name), remedy+"; a device that is new has no session")
+}
+
+// wordEndingSessions words the finding for sessions that other nodes can take over only while their node runs.
+func (t *Tally) wordEndingSessions(k kind, noun string, at fsm.Place) wording {
+	return wording{
+		kind: k, before: "the persistent sessions of", noun: noun,
+		after:  fmt.Sprintf("are on %s, and will be lost when it stops", describePlace(t.before.topo, at)),
+		remedy: `drain the node, and remove it only when "turnout cluster node show" calls it safe to stop`,
 	}
 }
 
@@ -171,7 +193,7 @@ func (t *Tally) reportCarried(p *path, n *pathCount) (copies bool) {
 		if !c.ReachesRetained() {
 			t.report.add(ofDevices(retainedLeft,
 				fmt.Sprintf("will lose any retained messages, because no channel reaches each node of cluster %s", c.Name),
-				fmt.Sprintf(`"turnout cluster set %s --channel mqtt" without --channel-url does`, c.Name)), n.devices)
+				fmt.Sprintf(`add one with "turnout cluster set %s --channel mqtt", and leave out --channel-url`, c.Name)), n.devices)
 		}
 		if from == to {
 			break

@@ -160,7 +160,7 @@ func (s *stopCheck) reportSettings(node fsm.NodeID, tables *fsm.Tables) {
 		add(devicesExpected, fmt.Sprintf("the rule %q still sends devices to", rule.Name), "", "change or remove the rule")
 	}
 	if user := s.routing.findUser(c, tables.DevicesIn); s.whole && user != nil {
-		add(devicesExpected, fmt.Sprintf("the standby of %s is", user.Name), "", "choose another one, or none")
+		add(devicesExpected, fmt.Sprintf("the devices of %s still fail over to", user.Name), "", "choose another one, or none")
 	}
 	if n, _ := c.Node(node); !s.whole && s.routing.expectsDevices(c, tables.DevicesIn) && (!n.Leaving() || c.NodesTaking() == 0) {
 		add(devicesExpected, "the node still takes the devices of", "", "drain it while another node is up")
@@ -168,8 +168,7 @@ func (s *stopCheck) reportSettings(node fsm.NodeID, tables *fsm.Tables) {
 	if s.whole && topo.Settings.OtherTopics.Cluster == c.Name {
 		add(groupTopics, "messages on other topics go only to", "", `change "turnout settings set --other-topics"`)
 	}
-	emqx := c.Spec.Driver == fsm.DriverEMQX || c.Spec.Driver == fsm.DriverEMQX4 // a session ends with its node
-	if lacksRecords(c, tables) && (s.whole || emqx || !c.Spec.NodesShare() || !c.Spec.NotSticky) {
+	if lacksRecords(c, tables) && (s.whole || keepsSessionsPerNode(c) || !c.Spec.NodesShare() || !c.Spec.NotSticky) {
 		add(sessionsUnrecorded, "sleeping devices may have sessions there, because", "does not record all of them",
 			"ask the broker for its sessions")
 	}

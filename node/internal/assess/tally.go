@@ -39,6 +39,8 @@ type path struct {
 	was, to destination // without the change, and with it
 	// untracked says that the change deletes what the tables know about the session.
 	untracked bool
+	// passedOn says that a move brought the device to its cluster, and it has not connected there.
+	passedOn bool
 }
 
 // fate is what becomes of a session.
@@ -58,11 +60,12 @@ type pathCount struct {
 	mayBeLeft  bool // it would stay behind if it followed that change first
 	relocates  bool
 	losesTrack bool // it stays where the device goes, but the tables forget that
+	endsLater  bool // it is on a node that the tables forget, and ends when that node stops
 	seesTopics bool // other topics may reach the devices differently
 
 	devices              group
 	unknownSubscriptions group
-	persistent           group // with losesTrack
+	persistent           group // with losesTrack or endsLater
 	topics               topicCount
 }
 
@@ -148,6 +151,7 @@ func isDraining(topo *fsm.Topology, p fsm.Place) bool {
 
 func (t *Tally) addPath(h *fsm.Holding, p path) {
 	p.session = locateSession(t.before.topo, h)
+	p.passedOn = p.session.Cluster == 0 && h.Moved.By != 0
 	for _, left := range h.Session.Left {
 		if left.Outcome.Waiting() {
 			t.countWaiting(h, left.Place, &p)
@@ -165,7 +169,7 @@ func (t *Tally) addPath(h *fsm.Holding, p path) {
 	case fateAbandoned:
 		t.findAbandoned(p.session).add(h, n.wasDue && (h.IsPersistent() || t.held[p.session.Cluster]))
 	}
-	if n.losesTrack && h.IsPersistent() {
+	if (n.losesTrack || n.endsLater) && h.IsPersistent() {
 		n.persistent.add(string(h.Key))
 	}
 	if n.seesTopics {
@@ -215,6 +219,7 @@ func (t *Tally) judgePath(p *path) *pathCount {
 	was, _ := t.before.topo.ResolvePlace(p.session)
 	kept, _ := t.after.topo.ResolvePlace(p.session)
 	forgotten := was != nil && kept == nil
+	n.endsLater = t.forgetsSessionNode(p.session)
 	if !connected || arrives {
 		n.losesTrack = arrives && (forgotten || p.untracked)
 		return n
@@ -230,6 +235,16 @@ func (t *Tally) judgePath(p *path) *pathCount {
 		n.fate = fateLeft
 	}
 	return n
+}
+
+// forgetsSessionNode reports whether the change takes a running node, with which sessions end, from a cluster that stays.
+func (t *Tally) forgetsSessionNode(p fsm.Place) bool {
+	c := t.before.topo.ClusterByID(p.Cluster)
+	if c == nil || !keepsSessionsPerNode(c) || t.after.topo.ClusterByID(c.ID) == nil {
+		return false
+	}
+	n, member := c.Node(p.Node)
+	return member && n.State != fsm.NodeDown && !t.isKept(p)
 }
 
 // isKept reports whether a node of the earlier topology is in the later one too.
