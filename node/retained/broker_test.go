@@ -34,6 +34,7 @@ type fakeBroker struct {
 	second  int64 // in which the broker has stored `writes` messages
 	writes  int
 
+	silentUntil  time.Time          // its packets wait until then
 	afterPublish func(topic string) // runs under mu; may be nil
 }
 
@@ -52,6 +53,9 @@ func (b *fakeBroker) dial(ctx context.Context) net.Conn {
 		for {
 			select {
 			case p := <-c.out:
+				var silence time.Duration
+				b.change(func() { silence = time.Until(b.silentUntil) })
+				time.Sleep(silence)
 				_, _ = far.Write(p)
 			case <-ctx.Done():
 				return

@@ -119,11 +119,12 @@ func (c *connection) readPacket() (h packet.Header, body []byte, err error) {
 // readUntil handles packets until done says so. Live messages must not keep it going for ever.
 func (c *connection) readUntil(done func() bool) error {
 	for deadline := time.Now().Add(idleTime); !done(); {
+		if time.Now().After(deadline) {
+			return os.ErrDeadlineExceeded
+		}
 		h, body, err := c.readPacket()
 		switch {
 		case err != nil:
-		case time.Now().After(deadline):
-			err = os.ErrDeadlineExceeded
 		case h.Type() == mqtt.PUBLISH:
 			err = c.receiveMessage(h, body)
 		case h.Type() == mqtt.PUBACK, h.Type() == mqtt.SUBACK, h.Type() == mqtt.UNSUBACK:

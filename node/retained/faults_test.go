@@ -94,6 +94,33 @@ func TestSubscribedTopicsAreCopiedWithoutWildcards(t *testing.T) {
 	})
 }
 
+// The first connection to east hears nothing while it probes the markers, as if the broker or the gateway were frozen.
+func TestFreezeIsNoDenialOfMarkers(t *testing.T) {
+	for _, freeze := range []time.Duration{answerWait * 3 / 2, answerWait * 5 / 2} {
+		simulate(t, quirks{}, func(w *world) {
+			w.brokers[west].values["serials/1"] = "1"
+			b := w.brokers[east]
+			b.afterPublish = func(string) { b.silentUntil, b.afterPublish = time.Now().Add(freeze), nil }
+			_ = Ping(w.t.Context(), w.store, placeOf(east)) // it may fail
+			time.Sleep(freeze)
+			r := w.copySubscribed(nil, w.store, "pump", "serials/1")
+			if got := b.listValues("serials/"); r.Outcome != fsm.RetainedCopied || got["serials/1"] != "1" {
+				w.t.Errorf("after %v: %+v, and the new broker has %v", freeze, r, got)
+			}
+		})
+	}
+}
+
+func TestBrokerThatWithholdsMarkersIsStillListed(t *testing.T) {
+	simulate(t, quirks{hidden: ownTopics}, func(w *world) {
+		w.setValues(west, values{"config": "1"})
+		l, err := w.store.Exchange(w.t.Context(), placeOf(west), Request{Filters: []string{"devices/pump/config"}})
+		if err != nil || len(l.Messages) != 1 || len(l.Unlisted) != 1 {
+			w.t.Errorf("%+v, %v", l, err)
+		}
+	})
+}
+
 func TestRefusedWriteIsAnError(t *testing.T) {
 	simulate(t, quirks{refused: "devices/"}, func(w *world) {
 		write := Request{Publish: []Message{{Topic: "devices/pump/config", Payload: "1", QoS: 1}}}

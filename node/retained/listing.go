@@ -82,6 +82,11 @@ func (c *connection) probeMarkers() error {
 	if err == nil && probe.err == nil {
 		_, err = c.listOnce([]*call{probe})
 	}
+	if errors.Is(err, os.ErrDeadlineExceeded) && len(echo.listing.silent) > 0 {
+		if err := c.catchUp(echo); errors.Is(err, os.ErrDeadlineExceeded) {
+			return fmt.Errorf("probe markers: %w", err)
+		}
+	}
 	switch {
 	case probe.err != nil, err != nil && len(echo.listing.silent) > 0:
 		return errMarkerDenied
@@ -90,6 +95,18 @@ func (c *connection) probeMarkers() error {
 	}
 	c.listsWildcards = len(probe.listing.Messages) > 0
 	return err
+}
+
+// catchUp repeats the SUBSCRIBE of a call, and reads all that the broker has sent up to its answer and just after it.
+// A timeout alone does not prove that the broker withholds a message, because it or this process may have been frozen.
+func (c *connection) catchUp(call *call) error {
+	c.sendFilters(mqtt.SUBSCRIBE, call.Filters, func(string) {})
+	id := c.lastID
+	return c.readUntil(func() bool { return c.awaited[id] == nil && c.isQuiet() })
+}
+
+func (c *connection) isQuiet() bool {
+	return errors.Is(c.awaitInput(quietTime), os.ErrDeadlineExceeded)
 }
 
 // listInGroups lists the filters of all calls. A broker silently drops what its queue for this connection cannot hold,
@@ -139,7 +156,7 @@ func (c *connection) listOnce(calls []*call) (received int, err error) {
 			err = errMarkerDenied
 		}
 	default:
-		err = c.readUntil(func() bool { return c.isSettled() && errors.Is(c.awaitInput(quietTime), os.ErrDeadlineExceeded) })
+		err = c.readUntil(func() bool { return c.isSettled() && c.isQuiet() })
 	}
 	if err != nil {
 		return 0, err
