@@ -3,8 +3,8 @@
 // A listener calls [Carrier.Attach] when a broker, the target, has accepted a device. The carrier then notes the
 // device's subscriptions (notes.go), also where no cluster carries sessions. If the session is at another broker, a
 // source, it also starts a transfer (transfer.go). That resumes the old session (source.go), subscribes at the target
-// (restore.go), answers the device (greeting.go), switches the publishes (switch.go), and drains and deletes the old
-// session (drain.go, proof.go, echo.go, stall.go). It shows both brokers to the relay as one (layer.go, merge.go).
+// (restore.go), answers the device (greeting.go, suback.go), switches the publishes (switch.go), and drains and deletes
+// the old session (drain.go, proof.go, echo.go, stall.go). It shows both brokers to the relay as one (layer.go, merge.go).
 //
 // The package stores neither messages nor credentials, and acknowledges a message in the device's place only if the
 // device gets it another way. Everything about one device runs on its event loop. DESIGN.md has the reasons.

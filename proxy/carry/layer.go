@@ -90,7 +90,9 @@ func (l *layer) Read(p []byte) (int, error) {
 	return 0, event.ErrAgain
 }
 
-func (l *layer) hasRoom() bool { return !l.target.isFull() && len(l.urgent) < maxQueuedBytes }
+func (l *layer) hasRoom() bool {
+	return !l.target.isFull() && len(l.urgent)+len(l.t.subacks.held) < maxQueuedBytes
+}
 
 func (l *layer) readTarget(buffer []byte) {
 	for l.err == nil {
@@ -130,6 +132,7 @@ func (l *layer) routeFromTarget(p piece) {
 		p.id = 0 // of the device's own messages
 		l.add(&l.target, p)
 	case p.kind == mqtt.SUBACK && l.t.takeSuback(p.data):
+	case (p.kind == mqtt.SUBACK || p.kind == mqtt.UNSUBACK) && l.t.holdAnswer(p.data):
 	case p.kind == mqtt.PINGRESP && l.takePong():
 	default:
 		l.urgent = append(l.urgent, p.data...)

@@ -35,6 +35,7 @@ type transfer struct {
 	sources []*source // oldest first
 	holder  *source   // the one to which gateways publish; nil if an earlier connection has switched
 	backlog backlog
+	subacks subacks
 
 	// When each step was taken; zero until then.
 	started, admitted, prepared, subscribed, greeted, announced, switchFailed, switched time.Time
@@ -42,6 +43,7 @@ type transfer struct {
 	index      uint64    // of the tables; see followRestore
 	stranger   bool      // the session belongs to another user name, so only its broker can admit this login
 	refused    bool      // the holder has refused the login, so the session stays there
+	present    bool      // the device was sent Session Present 1
 	switching  bool      // Ledger.Switch is running
 	retryAt    time.Time // after it has failed
 	kept       bool      // because a gateway still keeps a message for a source
@@ -102,11 +104,12 @@ func (t *transfer) advance() {
 		t.admit()
 	}
 	if t.greeted.IsZero() && !gone && t.mayGreet() {
-		t.greeted = now
-		t.layer.greet(t.isSessionPresent())
+		t.greeted, t.present = now, t.isSessionPresent()
+		t.layer.greet(t.present)
 	}
+	t.releaseAnswers()
 	t.layer.answerReleases()
-	awaitsDevice := !gone && (t.greeted.IsZero() || t.announced.IsZero() && !t.refused)
+	awaitsDevice := !gone && (t.greeted.IsZero() || t.announced.IsZero() && !t.refused || len(t.subacks.held) > 0)
 	if !awaitsDevice && !slices.ContainsFunc(t.sources, (*source).isBusy) {
 		t.finish()
 	} else if !t.timer.Armed() {

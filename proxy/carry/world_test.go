@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -49,6 +50,7 @@ type world struct {
 	unconfirmed atomic.Bool // Switch fails
 	kept        atomic.Bool // it does because a gateway keeps a message
 	undecided   atomic.Bool // Switch does not return
+	slowSwitch  sync.Mutex  // Switch waits while the test holds it
 	leaderless  atomic.Bool // notes are lost
 	prepared    atomic.Bool // Prepare, which copies retained messages, was called
 	upstream    *event.Conn // of the last session
@@ -116,6 +118,8 @@ func (w *world) Switch(ctx context.Context, _ fsm.SessionChange) error {
 		<-ctx.Done()
 		return ctx.Err()
 	}
+	w.slowSwitch.Lock()
+	defer w.slowSwitch.Unlock()
 	if w.kept.Load() {
 		return fsm.ErrMessagesKept
 	}
