@@ -15,6 +15,7 @@ import (
 	"context"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -158,6 +159,9 @@ func (c *Carrier) Attach(a Arrival, pair *relay.Pair, answer []byte) []byte {
 	switch {
 	case connect.CleanStart:
 		arrived.Reset = true
+	case connack.SessionPresent && isLeftOver(topo, &stored, a.At):
+		answer, arrived.Reset = slices.Clone(answer), true
+		mqtt.SetSessionPresent(answer[:length], false)
 	case connack.SessionPresent, connect.Version == mqtt.V31: // 3.1 has no such flag
 	case !believed && complete && topo.SharesSessions(notedAt, a.At):
 		n.resetDue = true
@@ -166,6 +170,13 @@ func (c *Carrier) Attach(a Arrival, pair *relay.Pair, answer []byte) []byte {
 	}
 	n.record(arrived)
 	return c.attachGuard(a, pair, &connect, answer)
+}
+
+// isLeftOver reports whether the device has had a later session than the one at a place. A carry may even have created
+// that one, without subscriptions, when it asked for it.
+func isLeftOver(topo *fsm.Topology, stored *fsm.StoredSession, at fsm.Place) bool {
+	waitsHere := func(l fsm.LeftPlace) bool { return l.Outcome.Waiting() && topo.SharesSessions(l.Place, at) }
+	return !topo.SharesSessions(stored.At, at) && slices.ContainsFunc(stored.Left, waitsHere)
 }
 
 // isPersistent reports whether a session outlasts its connection.

@@ -201,3 +201,22 @@ func TestOnlyTheSameLoginDiscardsAQueueThatCannotBeReached(t *testing.T) {
 		w.expectOutcome("west", want)
 	}
 }
+
+// A restore can make a session wait that is deleted already. Asking for it creates an empty one.
+func TestSessionThatACarryCreatedIsNotPresent(t *testing.T) {
+	forVersions(t, 1, func(w *world) {
+		spec := w.tables.Topology().Cluster("east").Spec
+		spec.CarrySessions = false
+		w.tables.Write(&fsm.PutCluster{Name: "east", Spec: spec})
+		w.tables.Assign(pump.Key, "east")
+		subs, _ := w.tables.Subscriptions(pump)
+		w.Note(fsm.SessionChange{Owner: pump, At: w.place("east"), From: w.place("west"), Connect: true, Reset: true, Subscribe: subs}, nil)
+
+		device, _ := w.arrive("east", true)
+		w.resume("west").send(w.connack(false, 0))
+		device.expect(w.connack(true, 0))
+
+		device, _ = w.arrive("west", true)
+		device.expect(w.connack(false, 0))
+	})
+}
