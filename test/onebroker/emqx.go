@@ -7,12 +7,16 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/test/harness"
 )
 
 // apiLogin is the key and the secret of every EMQX node.
 const apiLogin = "onebroker:" + password
+
+// clientsPause is shorter than a nap.
+const clientsPause = 100 * time.Millisecond
 
 // emqx is a node that the launcher runs. It keeps nothing over a restart.
 type emqx struct {
@@ -73,6 +77,7 @@ func (e *emqx) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	go e.watchClients(context.WithoutCancel(ctx), e.running.Exited())
 	ctx, cancel := context.WithTimeout(ctx, 2*patience)
 	defer cancel()
 	return harness.Eventually(ctx, "EMQX in "+e.dir, func() (bool, string) {
@@ -106,6 +111,26 @@ func (e *emqx) listSessions(ctx context.Context) ([]string, error) {
 		ids = append(ids, c.ClientID)
 	}
 	return ids, err
+}
+
+// watchClients notes the clients that arrive, because EMQX forgets one without a lasting session when it leaves.
+func (e *emqx) watchClients(ctx context.Context, exited <-chan struct{}) {
+	var known []string
+	for {
+		select {
+		case <-exited:
+			return
+		case <-time.After(clientsPause):
+		}
+		ids, err := e.listSessions(ctx)
+		if err != nil {
+			continue
+		}
+		arrived := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return slices.Contains(known, id) })
+		e.mu.Lock()
+		e.seen, known = append(e.seen, arrived...), ids
+		e.mu.Unlock()
+	}
 }
 
 func (e *emqx) listClients(ctx context.Context) []string {
