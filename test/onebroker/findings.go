@@ -15,6 +15,9 @@ var sessionKinds = []string{"sessions_left", "sessions_abandoned", "sessions_wai
 // subscribeTime is how long a gateway may take to subscribe at a new broker for an application that has returned.
 const subscribeTime = 2 * time.Second
 
+// catchUpTime is how long a gateway may route by its old tables after a fault.
+const catchUpTime = 2 * time.Second
+
 // claims has the devices that were excused by a finding which counts them, and has no room for their names.
 type claims map[*Warning][]string
 
@@ -65,7 +68,14 @@ func (e evidence) wasAtItsBroker(w *Warning, device string) bool {
 // findReturn returns a client's first working connection that began after a time, and outlasted the step of a warning.
 func (e evidence) findReturn(client string, w *Warning, after time.Time) *Connection {
 	return e.findConnection(client, func(c *Connection) bool {
-		return !c.Ready.IsZero() && c.Began.After(after) && (c.Ended.IsZero() || c.Ended.After(w.Done))
+		return !c.Ready.IsZero() && c.Began.After(after) && (c.Ended.IsZero() || c.Ended.After(w.Done)) && !e.resumedAtOldBroker(c, w)
+	})
+}
+
+// resumedAtOldBroker reports whether a short connection found its session through a gateway that had missed a removal.
+func (e evidence) resumedAtOldBroker(c *Connection, w *Warning) bool {
+	return c.Present && !c.Ended.IsZero() && slices.Contains(removals, w.Step.Do) && e.hasOutage(func(o *Outage) bool {
+		return o.Who == c.Gateway && o.Began.Before(w.Done) && o.Ended.After(w.Shown) && c.Ended.Before(o.Ended.Add(catchUpTime))
 	})
 }
 

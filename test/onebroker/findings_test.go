@@ -94,3 +94,25 @@ func TestFindingExcusesNoMoreDevicesThanItCounts(t *testing.T) {
 		t.Errorf("claims: %v", e.claims[w])
 	}
 }
+
+// A gateway that was frozen during a removal can send one more connection to the removed broker.
+func TestShortVisitThroughAThawedGatewayIsNoReturn(t *testing.T) {
+	w := &Warning{Step: Step{Do: Prune}, Shown: at(1, 3), Done: at(1, 4)}
+	frozen := &Outage{Step: Step{Who: "gw-1"}, Began: at(1, 1), Ended: at(1, 5)}
+	for name, tc := range map[string]struct {
+		edit     func(*Connection)
+		isReturn bool
+	}{
+		"it resumes there at once": {func(*Connection) {}, false},
+		"it finds no session":      {func(c *Connection) { c.Present = false }, true},
+		"through another gateway":  {func(c *Connection) { c.Gateway = "gw-2" }, true},
+		"it stays":                 {func(c *Connection) { c.Ended = at(2, 0) }, true},
+	} {
+		c := &Connection{Gateway: "gw-1", Present: true, Began: at(1, 5), Ready: at(1, 5), Ended: at(1, 5)}
+		tc.edit(c)
+		e := evidence{record: &Record{Outages: []*Outage{frozen}, Connections: map[string][]*Connection{meter: {c}}}}
+		if got := e.findReturn(meter, w, w.Shown) != nil; got != tc.isReturn {
+			t.Errorf("%s: counts as a return: %v", name, got)
+		}
+	}
+}
