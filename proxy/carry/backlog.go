@@ -44,7 +44,7 @@ func (t *transfer) advanceBacklog() {
 	}
 	awaitsOlder := slices.ContainsFunc(t.sources[:b.older], func(s *source) bool { return s.feed.blocking })
 	switch {
-	case t.unordered, t.hasPassed(t.carrier.timing.ack, t.greeted):
+	case t.unordered, t.hasPassed(t.carrier.timing.ack, t.greeted), t.isBacklogSettled():
 		t.endBacklog()
 	case t.subscribed.IsZero(), b.ping > l.pongs, awaitsOlder, !l.target.isIdle():
 	case b.ping != 0 && b.received == l.received:
@@ -52,6 +52,15 @@ func (t *transfer) advanceBacklog() {
 	default:
 		b.ping, b.received = l.pingTarget(), l.received
 	}
+}
+
+// isBacklogSettled reports whether the tables have learned since the CONNECT that the earlier session waits no longer.
+// The target's queue then comes from a connection that broke off, and has only the newest of the sources' group messages.
+func (t *transfer) isBacklogSettled() bool {
+	tables, owner := t.carrier.tables, t.arrival.Owner
+	return slices.ContainsFunc(tables.StoredSession(owner.Key, owner.Tenant).Left, func(l fsm.LeftPlace) bool {
+		return !l.Outcome.Waiting() && tables.Topology().SharesSessions(l.Place, t.arrival.At)
+	})
 }
 
 func (t *transfer) endBacklog() {

@@ -51,6 +51,7 @@ type world struct {
 	kept        atomic.Bool // it does because a gateway keeps a message
 	undecided   atomic.Bool // Switch does not return
 	slowSwitch  sync.Mutex  // Switch waits while the test holds it
+	slowPrepare sync.Mutex  // so does Prepare
 	leaderless  atomic.Bool // notes are lost
 	prepared    atomic.Bool // Prepare, which copies retained messages, was called
 	upstream    *event.Conn // of the last session
@@ -110,6 +111,8 @@ func (w *world) Note(c fsm.SessionChange, _ func(error)) {
 
 func (w *world) Prepare(_ context.Context, o fsm.SessionOwner, _ fsm.Place) ([]fsm.Subscription, bool) {
 	w.prepared.Store(true)
+	w.slowPrepare.Lock()
+	defer w.slowPrepare.Unlock()
 	return w.tables.Subscriptions(o)
 }
 

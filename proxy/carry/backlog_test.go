@@ -1,0 +1,30 @@
+package carry
+
+import (
+	"sync"
+	"testing"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+	"github.com/turnout-mqtt/turnout/test/harness/await"
+)
+
+// The earlier session at west is deleted, but an election delays that outcome. The present one is from a connection
+// that broke off, so it has only the end of east's queue.
+func TestLateOutcomeEndsTheBacklog(t *testing.T) {
+	w := newWorld(t, mqtt.V5, 1)
+	w.Note(fsm.SessionChange{Owner: pump, At: w.place("east"), Connect: true}, nil)
+	w.slowPrepare.Lock()
+	finishPrepare := sync.OnceFunc(w.slowPrepare.Unlock)
+	defer finishPrepare()
+	device, west := w.arrive("west", true)
+	west.send(w.message(1, 1, "second"))
+	w.resume("east").send(w.connack(true, 0), w.message(0, 0, "first"))
+	await.True(t, "both queues", func() bool {
+		return w.inspect(func(t *transfer) bool { return len(t.layer.target.queue) > 0 && len(t.holder.feed.queue) > 0 })
+	})
+	w.Note(fsm.SessionChange{Owner: pump, Left: w.place("west"), Outcome: fsm.CarryDone}, nil)
+	finishPrepare()
+	west.grant(1)
+	device.expect(w.connack(true, 0), w.message(0, 0, "first"))
+}
