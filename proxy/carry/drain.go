@@ -94,7 +94,7 @@ func (s *source) advanceDrain() {
 // awaitSwitch keeps the link while it can deliver what gateways still publish here.
 func (s *source) awaitSwitch() {
 	switch t := s.t; {
-	case t.layer.isGone() && !t.switching, !t.announced.IsZero() && s.feed.isIdle() && t.isOverdue():
+	case t.layer.isGone() && !s.mayLinger(), !t.announced.IsZero() && s.feed.isIdle() && t.isOverdue():
 		s.leave(fsm.CarryUnconfirmed)
 	case t.retryAt.IsZero():
 	case t.isOvertaken():
@@ -102,6 +102,13 @@ func (s *source) awaitSwitch() {
 	default:
 		s.outcome = fsm.CarryUnconfirmed
 	}
+}
+
+// mayLinger reports whether the link may wait for the switch although the device has left. Short connections need that
+// to end a carry. But each message that arrives meanwhile is in flight, and EMQX resends it even after its expiry.
+func (s *source) mayLinger() bool {
+	t := s.t
+	return t.switching && !t.hasPassed(t.carrier.timing.linger, t.announced)
 }
 
 // deleteSession deletes a session that is proven empty. MQTT 3 needs a second connection for that. The first one stays

@@ -223,7 +223,16 @@ func (s *source) chooseReport() fsm.CarryOutcome {
 	return s.outcome
 }
 
-func (s *source) isBusy() bool { return s.state != closed || s.feed.open > 0 || !s.retryAt.IsZero() }
+// awaitsReport reports whether the source has left before the switch had an answer, which chooseReport still needs.
+func (s *source) awaitsReport() bool {
+	t := s.t
+	isLate := t.hasPassed(t.carrier.timing.outage, t.announced) || t.isOverdue()
+	return s.outcome == fsm.CarryUnconfirmed && t.switching && !isLate
+}
+
+func (s *source) isBusy() bool {
+	return s.state != closed || s.feed.open > 0 || !s.retryAt.IsZero() || s.awaitsReport()
+}
 
 // fail ends an attempt because the broker is down or has closed the connection. Another attempt follows.
 func (s *source) fail(outcome fsm.CarryOutcome) {

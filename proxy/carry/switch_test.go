@@ -1,7 +1,9 @@
 package carry
 
 import (
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
@@ -127,4 +129,56 @@ func TestCleanStartIsAnsweredOnceTheSwitchIsWritten(t *testing.T) {
 	w.leaderless.Store(false)
 	w.Note(fsm.SessionChange{Owner: pump, At: w.place("east"), Connect: true}, nil)
 	device.expect(w.connack(false, 0))
+}
+
+// EMQX resends a message that it has sent to the gateway, even after its expiry. The outcome still follows the answer.
+func TestSourceDoesNotWaitLongForTheSwitchWithoutTheDevice(t *testing.T) {
+	for name, c := range map[string]struct {
+		before, want    fsm.CarryOutcome
+		kept, undecided bool
+	}{
+		"a gateway is silent":       {before: fsm.CarryStarted, want: fsm.CarryUnconfirmed},
+		"it is after an outage":     {before: fsm.CarryUnreachable, want: fsm.CarryUnconfirmed},
+		"a gateway keeps a message": {before: fsm.CarryStarted, kept: true, want: fsm.CarryUnreachable},
+		"no answer comes":           {before: fsm.CarryStarted, undecided: true, want: fsm.CarryUnconfirmed},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, mqtt.V5, 1)
+			w.Note(fsm.SessionChange{Owner: pump, At: w.place("east"), Connect: true, Left: w.place("west"), Outcome: c.before}, nil)
+			w.unconfirmed.Store(true)
+			w.kept.Store(c.kept)
+			w.undecided.Store(c.undecided)
+			w.slowSwitch.Lock()
+			answer := sync.OnceFunc(w.slowSwitch.Unlock)
+			defer answer()
+			device, east := w.arrive("east", true)
+			west := w.resume("west")
+			west.send(w.connack(true, 0))
+			device.expect(w.connack(true, 0))
+			var old *source
+			w.inspect(func(t *transfer) bool { old = t.sources[0]; return true })
+			stateWith := func(linger time.Duration) (state sourceState) {
+				w.onLoop(func() { w.carrier.timing.linger = linger; old.t.advance(); state = old.state })
+				return state
+			}
+			if stateWith(0) != draining || stateWith(never) != draining {
+				t.Fatal("the source leaves a connected device")
+			}
+			device.send(disconnect)
+			east.expect(disconnect)
+			if stateWith(never) != draining {
+				t.Fatal("a short connection cannot end the carry")
+			}
+			if stateWith(0) == draining {
+				t.Fatal("the old session stays connected")
+			}
+			west.expect(disconnect)
+			west.close()
+			await.True(t, "the end of the link", func() bool { return stateWith(0) == closed })
+			if answer(); c.undecided {
+				w.shorten(&w.carrier.timing.outage)
+			}
+			w.expectOutcome("west", c.want)
+		})
+	}
 }

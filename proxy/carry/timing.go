@@ -21,6 +21,7 @@ type timing struct {
 	hold     time.Duration // newer messages wait for the queue, in total
 	pause    time.Duration // of silence before the marker
 	settle   time.Duration // for a device's first packets, and for a source's last messages
+	linger   time.Duration // a source waits for the switch without the device, from the announcement on
 	lifetime time.Duration // a transfer waits for others, and so keeps the credentials
 }
 
@@ -28,7 +29,8 @@ func defaultTiming() timing {
 	return timing{
 		tick: 50 * time.Millisecond, login: time.Second, greeting: 250 * time.Millisecond, slow: 3 * time.Second,
 		outage: 10 * time.Second, retry: 500 * time.Millisecond, giveUp: 45 * time.Second, ack: 30 * time.Second,
-		hold: 5 * time.Minute, pause: 100 * time.Millisecond, settle: time.Second, lifetime: 15 * time.Minute,
+		hold: 5 * time.Minute, pause: 100 * time.Millisecond, settle: time.Second, linger: time.Second,
+		lifetime: 15 * time.Minute,
 	}
 }
 
