@@ -181,29 +181,37 @@ func reportWaiting(w io.Writer, what string, period time.Duration) (stop func())
 	}
 }
 
-// confirmChange makes a dry run, and asks if it has findings. It returns nil if the change is to be made.
+// confirmChange makes a dry run, and asks if it has findings. More can arise while the question is open, so it repeats
+// the dry run after each yes, until that has no new finding. It returns nil if the change is to be made.
 func confirmChange[R any](ctx context.Context, a *app, k *changeFlags, c assessedChange[R]) error {
-	res, err := sendDryRun(a, k, c)
-	switch p, refused := errors.AsType[*client.Problem](err); {
-	case errors.Is(err, errNoDryRun):
-		return nil
-	case refused && passing(p):
-		return fmt.Errorf("the dry run before the change failed, and --yes skips it: %w", err)
-	case err != nil:
-		return err
+	var accepted []client.Finding
+	isNew := func(f client.Finding) bool { return isNewFinding(f, accepted) }
+	for {
+		res, err := sendDryRun(a, k, c)
+		switch p, refused := errors.AsType[*client.Problem](err); {
+		case errors.Is(err, errNoDryRun):
+			return nil
+		case refused && passing(p):
+			return fmt.Errorf("the dry run before the change failed, and --yes skips it: %w", err)
+		case err != nil:
+			return err
+		}
+		found := c.assessment(res)
+		if found == nil || !slices.ContainsFunc(found.Findings, isNew) {
+			return nil
+		}
+		if accepted != nil {
+			fmt.Fprintln(a.stderr, "nothing was changed yet, because the dry run now finds more:")
+		}
+		a.printAssessment(a.stderr, k, found)
+		switch {
+		case k.isBlocked(found):
+			return errBlocked
+		case !a.ask(ctx, "Make the change anyway?"):
+			return errDeclined
+		}
+		accepted = append(accepted, found.Findings...)
 	}
-	found := c.assessment(res)
-	if found == nil || len(found.Findings) == 0 {
-		return nil
-	}
-	a.printAssessment(a.stderr, k, found)
-	switch {
-	case k.isBlocked(found):
-		return errBlocked
-	case !a.ask(ctx, "Make the change anyway?"):
-		return errDeclined
-	}
-	return nil
 }
 
 // isStandardInput reports whether the name of a file stands for standard input, as - and /dev/stdin do.

@@ -84,7 +84,8 @@ const findingText = "the sessions of 7 devices wait there"
 type assessingGateway struct {
 	url     string
 	found   *client.Assessment
-	unknown []string // query parameters that it refuses, as an older gateway does
+	later   []*client.Assessment // after each dry run, the next of these replaces found
+	unknown []string             // query parameters that it refuses, as an older gateway does
 
 	mu              sync.Mutex
 	dryRuns, writes []string // their bodies
@@ -126,6 +127,9 @@ func (g *assessingGateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			plan.Warnings = []string{g.found.Findings[0].Text()}
 		}
 		out["plan"], out["dry_run"], out["changes"] = plan, true, map[string]any{"assessment": g.found}
+		if len(g.later) > 0 {
+			g.found, g.later = g.later[0], g.later[1:]
+		}
 	case g.found.Blocks() && !q.Has("force"):
 		problem = client.Problem{Status: http.StatusConflict, Code: client.CodeInUse, Assessment: g.found}
 		problem.Errors = []client.FieldError{{Location: "query.force", Message: g.found.Findings[0].Text()}}

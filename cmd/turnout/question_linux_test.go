@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"io"
 	"os"
 	"strings"
@@ -89,6 +90,55 @@ func TestOnlyYesIsConsent(t *testing.T) {
 		code, shown := runOnTerminal(t, tc.typed, changeVerb{line: "cluster remove west"}.args(t, g, tc.flags))
 		if g.hasWritten(t) != tc.writes || (code == exitOK) != tc.writes {
 			t.Errorf("%+v: exit code %d\n%s", tc, code, shown)
+		}
+	}
+}
+
+func TestFindingsThatAriseDuringTheQuestion(t *testing.T) {
+	sessions := func(devices int, cluster string) client.Finding {
+		return client.Finding{
+			Kind: "sessions_abandoned", Severity: client.SeverityLoss, Blocks: true, Count: devices, Unit: "device",
+			Message:  fmt.Sprintf("the sessions of %d devices wait in cluster %s", devices, cluster),
+			Examples: []string{fmt.Sprint("pump-", devices)},
+		}
+	}
+	queue := func(name string) client.Finding {
+		return client.Finding{
+			Kind: "application_queue", Severity: client.SeverityLoss, Blocks: true, Count: 1, Unit: "application",
+			Message: fmt.Sprintf("messages for 1 application (%q) may wait", name), Examples: []string{name},
+		}
+	}
+	varying := func(n int) []client.Finding {
+		return []client.Finding{
+			{Kind: "channel_untested", Message: fmt.Sprintf("could not be tested: read tcp 127.0.0.1:%d", n)},
+			{Kind: "group_topics", Message: fmt.Sprintf(`will miss messages on topics such as "all/%d", because`, n)},
+		}
+	}
+	type runs = [][]client.Finding
+	for name, tc := range map[string]struct {
+		runs   runs
+		typed  string // one line for each question
+		writes bool
+	}{
+		"another kind":        {runs{{sessions(2, "w1")}, {sessions(2, "w1"), queue("a")}}, "y\nn\n", false},
+		"another place":       {runs{{sessions(2, "w1")}, {sessions(2, "w2")}}, "y\nn\n", false},
+		"another application": {runs{{queue("a")}, {queue("b")}}, "y\nn\n", false},
+		"one more of a few":   {runs{{sessions(2, "w1")}, {sessions(3, "w1")}}, "y\ny\n", true},
+		"many more":           {runs{{sessions(100, "w1")}, {sessions(111, "w1")}, {sessions(115, "w1")}}, "y\ny\n", true},
+		"drift":               {runs{{sessions(100, "w1")}, {sessions(110, "w1")}}, "y\n", true},
+		"fewer":               {runs{{sessions(9, "w1"), queue("a")}, {sessions(2, "w1")}}, "y\n", true},
+		"other details":       {runs{varying(1), varying(2)}, "y\n", true},
+		"back and forth":      {runs{{queue("a")}, {queue("b")}, {queue("a")}}, "y\ny\n", true},
+	} {
+		g := newAssessingGateway(t, &client.Assessment{Findings: tc.runs[0]})
+		for _, findings := range tc.runs[1:] {
+			g.later = append(g.later, &client.Assessment{Findings: findings})
+		}
+		_, shown := runOnTerminal(t, tc.typed+endOfInput, changeVerb{line: "cluster remove west"}.args(t, g, "--force"))
+		questions := strings.Split(shown, "[y/N]")
+		if g.hasWritten(t) != tc.writes || len(questions)-1 != strings.Count(tc.typed, "\n") ||
+			len(questions) > 2 && !strings.Contains(questions[1], tc.runs[1][len(tc.runs[1])-1].Message) {
+			t.Errorf("%s: written=%t\n%s", name, g.hasWritten(t), shown)
 		}
 	}
 }
