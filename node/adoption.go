@@ -18,6 +18,7 @@ type adopter struct{ adopt.Adopter }
 func (n *Node) newAdopter() *adopter {
 	return &adopter{adopt.Adopter{
 		Tables: n.tables, Log: n.peer, Lister: n.commander.ClientLister, Explain: n.gateway.Explain,
+		ListApplications: n.listAllApplications,
 	}}
 }
 

@@ -39,6 +39,8 @@ type Adopter struct {
 	Lister func(*fsm.Cluster) driver.ClientLister
 	// Explain finds the routing rule that matches a client.
 	Explain func(route.ExplainRequest) route.Explanation
+	// ListApplications asks the gateways, because the tables lack the applications with a clean session.
+	ListApplications func(context.Context) client.ApplicationList
 }
 
 // AdoptPage records one page of clients. The error is a *driver.Error, or that of a write.
@@ -60,8 +62,9 @@ func (a *Adopter) AdoptPage(ctx context.Context, c *fsm.Cluster, r client.AdoptR
 		return client.Adoption{}, driver.BadAnswer("the list does not advance")
 	}
 	total := client.Adoption{Nodes: map[string]int{}, Skipped: []client.AdoptSkip{}}
+	applications := a.findApplications(ctx, c.Name)
 	for clients := range slices.Chunk(page.Clients, batchSize) {
-		part, err := a.adoptBatch(ctx, c.ID, clients, r.DryRun)
+		part, err := a.adoptBatch(ctx, c.ID, clients, applications, r.DryRun)
 		if err != nil {
 			return client.Adoption{}, err
 		}
@@ -115,7 +118,7 @@ func (a *Adopter) newPlan(id fsm.ClusterID) (*plan, error) {
 
 // adoptBatch plans from fresh tables, writes, and counts what the tables hold afterwards.
 func (a *Adopter) adoptBatch(
-	ctx context.Context, id fsm.ClusterID, clients []driver.ListedClient, dryRun bool,
+	ctx context.Context, id fsm.ClusterID, clients []driver.ListedClient, applications applicationSet, dryRun bool,
 ) (client.Adoption, error) {
 	if _, err := a.Log.Barrier(ctx); err != nil {
 		return client.Adoption{}, fsm.ErrNoLeader
@@ -124,6 +127,7 @@ func (a *Adopter) adoptBatch(
 	if err != nil {
 		return client.Adoption{}, err
 	}
+	p.applications = applications
 	for _, c := range clients {
 		p.addClient(c)
 	}

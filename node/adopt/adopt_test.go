@@ -17,8 +17,9 @@ import (
 // scene is the tables, and the brokers of the cluster west.
 type scene struct {
 	*tables.Tables
-	clients  []driver.ListedClient
-	warnings []string
+	clients   []driver.ListedClient
+	warnings  []string
+	connected []client.Application
 }
 
 func (*scene) Barrier(context.Context) (uint64, error) { return 0, nil }
@@ -35,6 +36,13 @@ func newScene(t *testing.T, policy fsm.Policy) *scene {
 	return s
 }
 
+func (s *scene) newAdopter() *Adopter {
+	return &Adopter{
+		Tables: s.Tables.Tables, Log: s, Lister: func(*fsm.Cluster) driver.ClientLister { return s },
+		ListApplications: func(context.Context) client.ApplicationList { return client.ApplicationList{Items: s.connected} },
+	}
+}
+
 // adoptClients takes connected clients as words "id@node".
 func (s *scene) adoptClients(words string, dryRun bool) (client.Adoption, error) {
 	s.clients = nil
@@ -44,7 +52,7 @@ func (s *scene) adoptClients(words string, dryRun bool) (client.Adoption, error)
 			ID: id, Node: fsm.NodeName(node), Client: driver.Client{Connected: true, Username: "u"},
 		})
 	}
-	a := Adopter{Tables: s.Tables.Tables, Log: s, Lister: func(*fsm.Cluster) driver.ClientLister { return s }}
+	a := s.newAdopter()
 	return a.AdoptPage(context.Background(), s.Topology().Cluster("west"), client.AdoptRequest{DryRun: dryRun})
 }
 
@@ -98,6 +106,24 @@ func TestAdoptionOverridesNoDecision(t *testing.T) {
 	}
 }
 
+func TestApplicationsAreNoDevices(t *testing.T) {
+	s := newScene(t, fsm.Policy{Kind: fsm.PolicyWeighted})
+	for id, cluster := range map[string]fsm.ClusterName{"billing": fsm.AllClusters, "eastern": "east"} {
+		s.Write(&fsm.PutApplication{Application: fsm.Application{
+			ID: fsm.ApplicationID{Listener: "apps", ClientID: id}, Clusters: []fsm.ClusterName{cluster}, ExpirySeconds: 60,
+			Gateway: "gw", Connection: 1,
+		}})
+	}
+	s.connected = []client.Application{{ClientID: "clean", Clusters: []string{"west"}}}
+	got, err := s.adoptClients("billing@a billing-0123456789ab@a clean@b billing-2@a eastern@b", false)
+	if err != nil || len(got.Skipped) != 1 || got.Skipped[0].Reason != "application" || got.Skipped[0].Clients != 3 {
+		t.Errorf("%+v, %v", got, err)
+	}
+	if s.findHome("billing") != "" || s.findHome("billing-2") != "a" || s.findHome("eastern") != "b" {
+		t.Errorf("want records for billing-2 and eastern alone: %+v", got)
+	}
+}
+
 func TestLargePageStopsAtMaxDevices(t *testing.T) {
 	s := newScene(t, fsm.Policy{Kind: fsm.PolicyRefuse})
 	s.EditSpec(func(spec *fsm.ClusterSpec) { spec.MaxDevices = fsm.MaxBatch + 5 })
@@ -139,7 +165,7 @@ func TestAdoptionWarnsOfSuspectNodes(t *testing.T) {
 	west.Nodes = []fsm.Node{
 		{Name: "a", State: fsm.NodeUp}, {Name: "b", State: fsm.NodeSuspect}, {Name: "c", State: fsm.NodeSuspect},
 	}
-	a := Adopter{Tables: s.Tables.Tables, Log: s, Lister: func(*fsm.Cluster) driver.ClientLister { return s }}
+	a := s.newAdopter()
 	got, err := a.AdoptPage(t.Context(), &west, client.AdoptRequest{})
 	if w := got.Warnings; err != nil || len(w) != 2 || w[0] != s.warnings[0] || !strings.HasPrefix(w[1], "node c is suspect") {
 		t.Errorf("got %q, %v", w, err)

@@ -18,6 +18,7 @@ type reason string
 
 const (
 	ownClient    reason = "gateway: a gateway's own connection"
+	application  reason = "application: an application that connects through the gateways, and no device"
 	noKey        reason = "no_key: the broker does not list a usable client identifier or user name for the device key"
 	sameKey      reason = "same_key: another client has the same device key"
 	unknownNode  reason = "unknown_node: its node is not a member of the cluster"
@@ -41,6 +42,8 @@ type plan struct {
 	identity *route.Identity
 	records  int // in the cluster, with the planned ones
 	seen     map[fsm.DeviceKey]bool
+
+	applications applicationSet
 
 	plain []fsm.Binding // lose against any other write
 	// forced ones replace an earlier adoption, or make a record although unknown devices are refused.
@@ -66,6 +69,8 @@ func (p *plan) planBinding(c driver.ListedClient) reason {
 	switch {
 	case gatewayClient.MatchString(c.ID):
 		return ownClient
+	case p.applications.has(c.ID):
+		return application
 	case !key.Valid():
 		return noKey
 	case p.seen[key]:

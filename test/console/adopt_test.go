@@ -48,7 +48,7 @@ func TestAddRabbitMQAndAdopt(t *testing.T) {
 	b.sees("found by the management API of RabbitMQ", "over MQTT", "r@localhost")
 	b.clicks("Adopt clients")
 	b.clicks("Count")
-	b.sees("Record 2 devices", "1 skipped: its node is not a member",
+	b.sees("Record 2 devices", "only get their node", "1 skipped: its node is not a member",
 		"Warning: the brokers did not report their number of queues")
 	if _, err := s.api().Device(s.ctx, "sleeper"); err == nil {
 		t.Fatal("counting has recorded a device")

@@ -37,11 +37,14 @@ function confirmAdoption(cluster, plan, done) {
   ask({
     title: `Record ${count(plan.recorded, 'device')}`, action: 'Record',
     text: [`The brokers list ${count(plan.clients, 'client')}; ${number(plan.unchanged)} recorded already.`,
+      'The count includes devices that have a record and only get their node.',
       ...[...plan.skipped].map(([why, clients]) => `${number(clients)} skipped: ${why}.`),
       ...[...plan.warnings].map((warning) => `Warning: ${warning}.`), report],
     async submit() {
       const total = await readAllPages(cluster, false, report)
-      notice(`${count(total.recorded, 'device')} recorded` + (report.isConnected ? '' : ' before you cancelled'))
+      const drift = total.recorded === plan.recorded ? ''
+        : `, not ${number(plan.recorded)}: clients or records have changed since the count`
+      notice(`${count(total.recorded, 'device')} recorded` + (report.isConnected ? drift : ' before you cancelled'))
       await done()
     },
   })
