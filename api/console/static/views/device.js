@@ -30,7 +30,7 @@ export async function open(page, { key }) {
     const last = log.items[0]
     replace(summary, verdict(explained, live, last))
     replace(record, device ? facts([
-      ['Cluster', device.cluster ? h('a', { href: at`/clusters/${device.cluster}` }, device.cluster) : 'none'], ['Chosen by', { assigned: 'an operator', placed: 'the policy or a rule, when it first connected' }[device.origin]],
+      ['Cluster', device.cluster ? h('a', { href: at`/clusters/${device.cluster}` }, device.cluster) : 'none'], ['Chosen by', { assigned: 'an operator', placed: 'the policy, a rule, a move or an adoption' }[device.origin]],
       ['Pinned to', device.pin && nodeName(device.pin) + (device.pin_strict ? ', and no other node' : '')], ['Returns to', device.binding && nodeName(device.binding)],
       ['Other tenants with this key', device.shared?.others.map(o => o.cluster + (o.rule ? ` (rule ${o.rule})` : '')).join(', ')],
       ['Last moved by', device.moves?.items.length ? describeMove(device.moves.items[0]) : null],
