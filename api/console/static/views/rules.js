@@ -112,7 +112,8 @@ export async function open(page) {
 
   function remove(rule) {
     ask({
-      title: `Remove ${rule.name}`, text: 'Its devices stay where they are recorded.', action: 'Remove', kind: 'danger',
+      title: `Remove ${rule.name}`, action: 'Remove', kind: 'danger',
+      text: 'Its devices follow the next rule that matches them. Without one, they go to the cluster in their record.',
       request: () => ({ method: 'DELETE', path: url`/v1/rules/${rule.name}`, version: rule.version }),
       async submit() {
         notice(`${rule.name} is removed`)
