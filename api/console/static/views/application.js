@@ -58,6 +58,8 @@ function showDetails(a) {
     section('Session', facts([
       ['User', a.user && deviceName(a.user)], ['Listener', a.listener], ['Kind', a.persistent ? 'persistent' : 'clean'],
       ['Left', a.left && time(a.left)], ['Expires', a.expires && time(a.expires)],
+      ['Clusters', a.clusters?.map(name => name === '*' ? 'all' : name).join(', ')],
+      ['Session on', a.nodes?.join(', ')], ['Behind at', a.behind?.join(', ')],
       ['Gateway', c?.gateway], ['Address', c?.remote], ['MQTT', c?.protocol], ['Since', c && time(c.since)],
       ['Messages', c && `${number(c.received)} received, ${number(c.published)} published`],
       ['Refused', c?.refused ? `${number(c.refused)}, the last one: ${c.last_refusal}` : null],

@@ -9,7 +9,8 @@ import { at, head, partial, status, table } from '../ui.js'
  *   refused: number, last_refusal?: string}} Connection
  * @typedef {{id: string, client_id: string, user?: string, listener: string, state: string, persistent: boolean,
  *   left?: string, expires?: string, connection?: Connection, filter_count: number, leg_count: number,
- *   missing_legs: number, filters?: string[], legs?: Leg[]}} Application
+ *   missing_legs: number, filters?: string[], legs?: Leg[], clusters?: string[], nodes?: string[],
+ *   behind?: string[]}} Application
  * @typedef {{element: HTMLElement, get: (path: string) => Promise<any>,
  *   every: (seconds: number, load: () => Promise<void>) => Promise<void>}} Page
  */
