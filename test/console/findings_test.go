@@ -180,30 +180,36 @@ func TestStopCheck(t *testing.T) {
 	}
 }
 
-// TestBlockedRemoval removes a cluster in which a session waits. On the desktop, it begins to wait after the dry run.
+// TestBlockedRemoval removes a cluster in which a session waits. On the desktop, sessions begin to wait while the dialog
+// is open. On the phone, the dry runs miss the session, and the gateway refuses the write.
 func TestBlockedRemoval(t *testing.T) {
 	t.Parallel()
 	s := newStand(t, nil)
 	s.addCluster("east")
 	for _, w := range windows {
 		s.addSeparateCluster(w.name, true)
-		strand := func() {
-			s.putToSleep(w.name, evil+w.name)
-			s.assign(evil+w.name, "east")
+		strand := func(key string) {
+			s.putToSleep(w.name, key)
+			s.assign(key, "east")
 		}
 		b := newBrowser(t, s.ctx, s.fleet.Gateways()[0].URL(), w)
 		b.open("/clusters/" + w.name)
-		label := "Remove"
+		b.clicks("Remove")
+		b.sees("Nothing would be lost")
+		strand(evil + w.name)
+		const label = "Remove all the same"
 		if w == phone {
-			strand()
+			b.intercepts("dry_run", `new Response('{"assessment": {"findings": []}}')`)
 			b.clicks("Remove")
+			b.sees("Nothing was changed, because a finding now blocks")
+			b.intercepts("dry_run", "pass()")
 		} else {
 			b.clicks("Remove")
-			b.sees("Nothing would be lost")
-			strand()
-			b.clicks("Remove")
-			b.sees("Nothing was changed")
-			label = "Remove all the same"
+			b.sees("Nothing was changed, because the check now finds more", "new: loss")
+			b.clicks("Do it anyway (force)")
+			strand("latecomer")
+			b.clicks(label)
+			b.sees("latecomer") // the tick is gone, as the next click shows
 		}
 		b.sees("loss, needs force", "and will be lost", evil+w.name)
 		b.looksAt(w, "blocked")
@@ -300,6 +306,18 @@ func TestFindingsOfOtherChanges(t *testing.T) {
 	b.open("/moves/new?from=west")
 	b.clicks("Show the plan")
 	seesLoss("plan")
+	fieldsEnd := `document.querySelector('form .actions').getBoundingClientRect().bottom + scrollY`
+	before := b.runs("Math.round(" + fieldsEnd + ")")
+	b.runs(`document.querySelector('.findings').style.height = '2000px'`)
+	if after := b.runs("Math.round(" + fieldsEnd + ")"); after != before {
+		t.Errorf("a long plan moves the end of the form from %s to %s", before, after)
+	}
+	s.putToSleep("west", "latecomer")
+	b.clicks("Move 1 device")
+	b.sees("Nothing was changed", "new: loss", "2 devices will lose")
+	if moves, err := s.api().Moves(s.ctx); err != nil || len(moves.Items) > 0 {
+		t.Fatalf("a move with an unseen finding: %+v, %v", moves, err)
+	}
 
 	file := filepath.Join(t.TempDir(), "devices.csv")
 	s.must(os.WriteFile(file, []byte("key,cluster\nmeter,east\nother,nowhere\n"), 0o600))
@@ -312,6 +330,22 @@ func TestFindingsOfOtherChanges(t *testing.T) {
 	b.clicks("Assign")
 	b.chooses("Cluster", "east")
 	seesLoss("assign")
+	b.intercepts("dry_run", badGateway)
+	b.clicks("Assign")
+	b.sees("Nothing was changed, because the check could not be repeated")
+
+	s.assign("fresh", "west")
+	b.open("/devices/fresh")
+	b.clicks("Assign")
+	b.chooses("Cluster", "east")
+	b.sees("1 device would go from west to east")
+	s.putToSleep("west", "fresh")
+	b.clicks("Assign")
+	b.sees("Nothing was changed", "new: loss")
+	if d, err := s.api().Device(s.ctx, "fresh"); err != nil || d.Cluster != "west" {
+		t.Fatalf("an assignment with an unseen finding: %+v, %v", d, err)
+	}
+	b.checksWhatIsNew()
 
 	b.open("/rules")
 	b.sees("narrow")
@@ -321,4 +355,37 @@ func TestFindingsOfOtherChanges(t *testing.T) {
 	b.clicks("Do it anyway (force)")
 	b.clicks("Move all the same")
 	b.sees("narrow is now 2 of 2")
+	b.clicks("Remove wide")
+	b.sees("Its devices follow the next rule that matches them")
+}
+
+// checksWhatIsNew tries the rule that lets a fleet with drifting counts finish a change.
+func (b *browser) checksWhatIsNew() {
+	b.t.Helper()
+	b.runs(`import(new URL('findings.js', document.querySelector('script').src))
+		.then(m => { window.isNewFinding = m.isNewFinding })`)
+	b.eventuallySees("the module", func() (bool, string) { return b.runs(`'isNewFinding' in window`) == "true", "" })
+	devices := func(n int, node string) string {
+		return fmt.Sprintf(`{unit: 'device', count: %d, examples: ['d%[1]d'], message: '%[1]d devices wait at %s'}`, n, node)
+	}
+	application := func(name string) string {
+		return fmt.Sprintf(`{unit: 'application', count: 1, examples: [%q], message: 'for 1 application (%[1]q)'}`, name)
+	}
+	for _, tc := range []struct {
+		accepted, now string
+		isNew         bool
+	}{
+		{devices(100, "w1"), devices(110, "w1"), false},
+		{devices(100, "w1"), devices(111, "w1"), true},
+		{devices(100, "w1"), devices(5, "w1"), false},
+		{devices(100, "w1"), devices(5, "w2"), true},
+		{application("a"), application("a"), false},
+		{application("a"), application("b"), true},
+		{devices(1, `topics such as "a"`), devices(1, `topics such as "b"`), false},
+		{`{kind: 'channel_untested', count: 1, message: 'port 1'}`, `{kind: 'channel_untested', count: 1, message: 'port 2'}`, false},
+	} {
+		if got := b.runs(fmt.Sprintf("isNewFinding(%s, [%s])", tc.now, tc.accepted)); got != fmt.Sprint(tc.isNew) {
+			b.t.Errorf("%+v: got %s", tc, got)
+		}
+	}
 }

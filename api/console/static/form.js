@@ -10,7 +10,8 @@ let ids = 0
 //            type: text (default), number, textarea, select, checkbox, or password; options: values, or {value, label}
 //            at: places in the API's errors that mean this field, without it body.NAME; when(values): whether the field is there
 //   action   text of the button; kind: primary (default) or danger
-//   request  function of the values that returns the write. The form sends it as a dry run first, and shows the findings before its button
+//   request  function of the values that returns the write. The form sends it as a dry run first, and shows the findings before its button.
+//            The button repeats the dry run, and writes only if that has nothing new
 //   examine  async function of the request and a signal, in place of the plain dry run; it returns an Outcome
 //   early    the dry run starts when the dialog opens, and not with the button. This is the default without fields
 //   outcome  of a dry run that the page has made itself
@@ -19,15 +20,15 @@ let ids = 0
 //   submit   async function of the values and of the answer to the request; its error is shown
 //   describe function of that error; it may return a text that is shown with it
 //   row      fields stand beside each other where there is room, but a whole one has a line of its own
-//   cancel   called by a second button; without it there is none
+//   cancel   called by a second button; without it there is none. cancelLabel is its text
 /**
  * @typedef {import('./review.js').Request} Request
  * @typedef {import('./review.js').Outcome} Outcome
  * @param {{fields?: object[], action: string, kind?: string, row?: boolean, request?: (values: any) => Request,
  *   examine?: (request: Request, signal: AbortSignal) => Promise<Outcome>, early?: boolean, outcome?: Outcome,
- *   check?: Function, submit: Function, describe?: Function, cancel?: Function}} options
+ *   check?: Function, submit: Function, describe?: Function, cancel?: Function, cancelLabel?: string}} options
  */
-export function form({ fields = [], action, kind = 'primary', row, request, examine = assess, early = !fields.length, outcome, check, submit, describe, cancel }) {
+export function form({ fields = [], action, kind = 'primary', row, request, examine = assess, early = !fields.length, outcome, check, submit, describe, cancel, cancelLabel = 'Cancel' }) {
   let sending = false
   const inputs = fields.map(field)
   const top = h('div')
@@ -46,7 +47,7 @@ export function form({ fields = [], action, kind = 'primary', row, request, exam
     const now = values(), warning = await check?.(now, signal)
     signal.throwIfAborted()
     if (warning) explain(typeof warning === 'string' ? { message: warning } : warning, inputs, top, 'warn')
-    return { confirm: Boolean(warning), ...request && await examine(request(now), signal) }
+    return { confirm: identifyWarning(warning), ...request && await examine(request(now), signal) }
   } })
 
   // send reports whether the form has done its work.
@@ -59,8 +60,9 @@ export function form({ fields = [], action, kind = 'primary', row, request, exam
     if (empty.length) return false
     sending = true
     try {
-      if ((request || check) && !review.outcome && !await review.run(true)) return false
-      if (element.closest('dialog:not([open])')) return false // the person has cancelled meanwhile
+      const wasShown = element.isConnected
+      if ((request || check) && !await review.approve()) return false
+      if (element.closest('dialog:not([open])') || wasShown && !element.isConnected) return false // the person has cancelled or left meanwhile
       review.button.disabled = true
       const now = values(), answer = request ? await review.write(request(now)) : null
       if (answer === undefined) return false
@@ -90,11 +92,20 @@ export function form({ fields = [], action, kind = 'primary', row, request, exam
       send()
     },
   }, top, inputs.map(i => i.row), review.element,
-  h('div', { class: 'actions' }, review.button, cancel ? h('button', { type: 'button', onclick: cancel }, 'Cancel') : null))
+  h('div', { class: 'actions' }, review.button, cancel ? h('button', { type: 'button', onclick: cancel }, cancelLabel) : null))
   update()
   if (outcome) review.show(outcome, false)
   else if (early && request) look()
   return Object.assign(element, { values, send, end: () => review.reset() })
+}
+
+/**
+ * Returns what tells one warning from another. The texts of its errors may differ with each attempt, so only their fields count.
+ * @param {string | {message: string, errors?: {location: string}[]} | null | undefined} warning
+ */
+function identifyWarning(warning) {
+  if (!warning) return false
+  return typeof warning === 'string' ? warning : [warning.message, ...(warning.errors || []).map(e => e.location)].join()
 }
 
 // explain puts each of an error's parts next to its field, and the rest on top.

@@ -1,18 +1,20 @@
 // The review of a change: its dry run, the findings, and the button that makes it. Each form has one.
 import { h, replace } from './dom.js'
 import { call, Problem } from './api.js'
-import { showFindings, showRelocations } from './findings.js'
+import { isNewFinding, showFindings, showRelocations } from './findings.js'
 import { button, notice, sentence, status } from './ui.js'
 
 /**
  * @typedef {import('./findings.js').Assessment} Assessment
  * @typedef {{method: string, path: string, query?: object, body?: object, text?: BodyInit, type?: string,
- *   version?: number, create?: boolean, forceInBody?: boolean}} Request a write, with the options of call
+ *   version?: number, create?: boolean}} Request a write, with the options of call
  * @typedef {object} Outcome what is known about a change
  * @property {Assessment} [assessment]
- * @property {boolean} [confirm] the person has to confirm the change, even without findings
+ * @property {boolean | string} [confirm] the person has to confirm the change, even without findings; a text identifies
+ *   the reason, and another reason needs another confirmation
  * @property {string} [unknown] why the dry run has no answer
- * @property {boolean} [refused] the assessment comes from a write that the gateway blocked
+ * @property {string} [halted] why the press of the button has changed nothing
+ * @property {import('./findings.js').Finding[]} [added] the findings that the person has not seen before
  */
 
 // The gateway gives up on a request after two minutes.
@@ -63,7 +65,10 @@ export function showUnknown(reason) {
 /** @param {Outcome} o */
 const isHarmless = o => !o.unknown && !o.confirm && !o.assessment?.findings.length
 
-/** Review is idle, waits for a dry run, or shows an outcome. A write needs an outcome for the same values. */
+/**
+ * Review is idle, waits for a dry run, or shows an outcome. A write needs a dry run for the same values that ends after
+ * the press of the button, and finds nothing that the person has not accepted.
+ */
 export class Review {
   /**
    * @param {{action: string, kind: string, examine: (signal: AbortSignal) => Promise<Outcome>, retry: () => void}} options
@@ -77,6 +82,11 @@ export class Review {
     this.outcome = null
     /** @type {{end: AbortController, answer: Promise<Outcome>} | null} */
     this.running = null
+    /**
+     * The outcomes at which the person has pressed the button. A finding that comes and goes is new only once.
+     * @type {Outcome[]}
+     */
+    this.accepted = []
     /** The checkbox that overrides a blocking finding. @type {HTMLInputElement | null} */
     this.override = null
     // The second half of a double click must not accept findings that have only just appeared.
@@ -87,6 +97,7 @@ export class Review {
   reset() {
     this.running?.end.abort()
     this.outcome = this.running = this.override = null
+    this.accepted = []
     replace(this.element)
     this.setButton(this.options.action, false)
   }
@@ -99,22 +110,57 @@ export class Review {
   async run(pressed) {
     if (!this.running) {
       this.reset()
+      replace(this.element, h('p', status('busy', 'The gateway checks what this change would do.')))
+    }
+    const outcome = await this.awaitDryRun()
+    if (outcome) this.show(outcome, pressed)
+    return outcome !== null && isHarmless(outcome)
+  }
+
+  /**
+   * Handles the press of the button. An outcome on the screen may be old, so the dry run is repeated. It throws the
+   * gateway's refusal.
+   * @returns {Promise<boolean>} whether the change is to be made
+   */
+  async approve() {
+    if (!this.outcome) return this.run(true)
+    this.accepted.push(this.outcome)
+    const label = this.button.textContent || '', now = await this.awaitDryRun()
+    if (!now) return false
+    const seen = this.accepted.flatMap(o => o.assessment?.findings || [])
+    const added = now.assessment?.findings.filter(f => isNewFinding(f, seen)) || []
+    if (added.length || now.confirm && !this.accepted.some(o => o.confirm === now.confirm)) {
+      this.show({ ...now, added, halted: 'the check now finds more than you have seen' }, true)
+      return false
+    }
+    if (now.unknown && !this.accepted.some(o => o.unknown)) {
+      this.show({ ...now, halted: 'the check could not be repeated' }, true)
+      return false
+    }
+    this.running = null
+    this.setButton(label, Boolean(this.override && !this.override.checked))
+    return !this.isBlocked()
+  }
+
+  /**
+   * Starts the dry run unless one runs.
+   * @returns {Promise<Outcome | null>} null if the review was reset meanwhile
+   */
+  async awaitDryRun() {
+    if (!this.running) {
       const end = new AbortController()
       this.running = { end, answer: this.options.examine(end.signal).catch(error => {
         if (isUnanswered(error)) return { unknown: error.message }
         throw error
       }) }
-      replace(this.element, h('p', status('busy', 'The gateway checks what this change would do.')))
       this.setButton('Checking…', true)
     }
     const { end, answer } = this.running
     try {
       const outcome = await answer
-      if (end.signal.aborted) return false
-      this.show(outcome, pressed)
-      return isHarmless(outcome)
+      return end.signal.aborted ? null : outcome
     } catch (error) {
-      if (end.signal.aborted) return false
+      if (end.signal.aborted) return null
       this.reset()
       throw error
     }
@@ -125,7 +171,7 @@ export class Review {
    * @param {boolean} pressed the person has pressed the button already, and has to press it again
    */
   show(outcome, pressed) {
-    const { assessment, unknown, refused, confirm } = outcome, blocks = Boolean(assessment?.findings.some(f => f.blocks))
+    const { assessment, unknown, halted, added, confirm } = outcome, blocks = Boolean(assessment?.findings.some(f => f.blocks))
     const label = this.options.action + (unknown || pressed && !isHarmless(outcome) ? ' all the same' : '')
     const id = 'override-' + ++ids
     this.outcome = outcome
@@ -135,10 +181,10 @@ export class Review {
       this.setButton(label, !this.override?.checked)
     } }) : null
     this.element.replaceChildren(...[ // replace would keep an equal checkbox with its tick
-      refused && h('p', h('b', 'Nothing was changed, because a finding now blocks the change.')),
+      halted && h('p', h('b', `Nothing was changed, because ${halted}.`)),
       unknown && [showUnknown(unknown), h('div', { class: 'actions' }, button('Check again', this.options.retry))],
       assessment && [showRelocations(assessment.relocations),
-        showFindings(assessment.findings) || !confirm && h('p', status('ok', 'Nothing would be lost.'))],
+        showFindings(assessment.findings, added) || !confirm && h('p', status('ok', 'Nothing would be lost.'))],
       blocks && h('div', { class: 'field check' }, this.override, h('label', { for: id }, 'Do it anyway (force)')),
     ].flat().filter(Boolean))
     this.setButton(label, blocks)
@@ -166,10 +212,9 @@ export class Review {
    * @param {Request} request
    * @returns {Promise<any>} the answer, or undefined if the change was blocked
    */
-  async write({ method, path, forceInBody, ...options }) {
-    const seen = this.outcome?.assessment?.findings || []
-    const place = forceInBody ? 'body' : 'query'
-    if (this.override?.checked) options[place] = { ...options[place], force: true }
+  async write({ method, path, ...options }) {
+    const seen = this.accepted.flatMap(o => o.assessment?.findings || [])
+    if (this.override?.checked) options.query = { ...options.query, force: true }
     try {
       const answer = await call(method, path, options)
       for (const f of answer?.assessment?.findings || []) {
@@ -178,7 +223,7 @@ export class Review {
       return answer
     } catch (error) {
       if (!(error instanceof Problem) || !error.body.assessment) throw error
-      this.show({ assessment: error.body.assessment, refused: true }, true)
+      this.show({ assessment: error.body.assessment, halted: 'a finding now blocks the change' }, true)
       return undefined
     }
   }

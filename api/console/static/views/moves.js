@@ -22,6 +22,12 @@ export async function open(page) {
   await page.every(3, load)
 }
 
+// forceField is --force of a move. No finding blocks a move, so it is a value of the form, and the dry run shows what it costs.
+export const forceField = {
+  name: 'force', type: 'checkbox', label: 'Do not wait for applications (force)', at: ['body.force', 'query.force'], whole: true,
+  hint: 'An application misses the messages of moved devices until it has subscribed at their new broker',
+}
+
 // title says what a move does: west → east, pump-*.
 export function title(m) {
   const what = m.kind === 'rebalance' ? `Rebalance ${m.from}` : `${m.from || 'listed devices'} → ${m.to}`

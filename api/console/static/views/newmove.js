@@ -5,6 +5,7 @@ import { form } from '../form.js'
 import { go } from '../main.js'
 import { dryRun, isUnanswered, outcomeOf, showUnknown } from '../review.js'
 import { at, facts, head, notice, partial, section, status } from '../ui.js'
+import { forceField } from './moves.js'
 
 const reasons = { pinned: 'pinned to a node', rule: 'a rule leads them elsewhere', moving: 'another move has them', unknown: 'without a record', elsewhere: 'in another cluster', at_target: 'there already' }
 
@@ -26,6 +27,7 @@ export async function open(page) {
       { name: 'first', label: 'First part, in percent', type: 'number', at: 'body.waves', hint: 'Empty: all at once' },
       { name: 'wait', label: 'Then wait, in minutes', type: 'number', at: 'body.waves.wait_seconds', value: 10, when: v => v.first !== '' },
       { name: 'window', label: 'Time of day, in UTC', placeholder: '22:00-05:00', hint: 'Empty: at any time' },
+      forceField,
     ],
   })
   let planning = new AbortController()
@@ -38,11 +40,11 @@ export async function open(page) {
 
   const spec = v => ({
     kind: v.kind, from: v.from, to: move(v) ? v.to : v.from, pattern: v.pattern || undefined, percent: v.percent || undefined, rate: v.rate || undefined, close: v.close,
-    waves: v.first ? [{ percent: v.first, wait_seconds: typeof v.wait === 'number' ? v.wait * 60 : v.wait || 0 }] : undefined, window: v.window || undefined,
+    waves: v.first ? [{ percent: v.first, wait_seconds: typeof v.wait === 'number' ? v.wait * 60 : v.wait || 0 }] : undefined, window: v.window || undefined, force: v.force || undefined,
   })
 
   async function look(v) {
-    const request = { method: 'POST', path: '/v1/moves', body: spec(v), forceInBody: true }
+    const request = { method: 'POST', path: '/v1/moves', body: spec(v) }
     planning = new AbortController()
     replace(plan, h('p', status('busy', 'The gateway checks what this move would do.')))
     try {
@@ -59,6 +61,7 @@ export async function open(page) {
     const { body } = request
     const start = form({
       action: p.devices ? `Move ${count(p.devices, 'device')}` : 'Switch the hash ring', request: () => request, outcome: outcomeOf(p),
+      examine: async (again, signal) => outcomeOf((await dryRun(again, signal)).plan),
       submit(_, { move: m }) {
         notice('The move has started')
         go(at`/moves/${m.id}`)
