@@ -4,11 +4,72 @@ package console
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
+	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/test/harness"
 	"github.com/turnout-mqtt/turnout/test/harness/fleet"
 )
+
+// TestMoveThatWaitsForApplication forces a move and its plan past an application that the target does not know.
+func TestMoveThatWaitsForApplication(t *testing.T) {
+	t.Parallel()
+	s := startStand(t, fleet.Options{Applications: true})
+	s.addSeparateCluster("west", false)
+	s.written("connect the application", func() error {
+		backend, err := harness.ConnectDevice(s.ctx, harness.DeviceOptions{
+			Address: s.fleet.Gateways()[1].Applications(), ClientID: "billing", Subscribe: []string{"devices/+/up"},
+		})
+		if err == nil {
+			backend.Disconnect()
+		}
+		return err
+	})
+	s.written("set the policy", func() error {
+		policy := client.PolicyPut{Policy: "cluster", Cluster: "west"}
+		_, err := s.api().PutPolicy(s.ctx, policy, client.WriteOptions{WaitAll: true})
+		return err
+	})
+	s.connect("meter", 0)
+	s.eventually("the record", func() (bool, string) {
+		d, err := s.api().Device(s.ctx, "meter")
+		return d.Origin == "placed", fmt.Sprint(d, err)
+	})
+	s.addCluster("east")
+
+	const force, misses = "Do not wait for applications (force)", "will miss the messages"
+	b := newBrowser(t, s.ctx, s.fleet.Gateways()[0].URL(), desktop)
+	b.open("/moves/new?from=west")
+	b.clicks(force)
+	b.clicks("Show the plan")
+	b.sees(misses)
+	b.looksAt(desktop, "forced-plan")
+	b.clicks(force)
+	b.clicks("Show the plan")
+	b.sees("The move would wait")
+	b.clicks("Move 1 device")
+	b.sees("or go on with force")
+
+	b.clicks("Cancel")
+	b.sees("Cancel the move")
+	b.clicks("Keep the move")
+	b.clicks("Go on")
+	b.sees("The move would wait")
+	b.clicks(force)
+	b.sees(misses)
+	b.looksAt(desktop, "forced-resume")
+	b.clicks("Go on")
+	s.eventually("the move", func() (bool, string) {
+		d, err := s.api().Device(s.ctx, "meter")
+		return d.Cluster == "east", fmt.Sprint(d, err)
+	})
+
+	b.open("/devices/meter")
+	if b.sees(`Its record names the cluster "east".`); strings.Contains(b.text(), "first connected") {
+		t.Errorf("the device first connected to west:\n%s", b.text())
+	}
+}
 
 // TestApplications finds out which cluster an application misses, removes the application, and sets the device topics.
 func TestApplications(t *testing.T) {
@@ -39,7 +100,7 @@ func TestApplications(t *testing.T) {
 		b.open("/applications")
 		check("applications", "misses 1 of 2", "gw-2", evil)
 		b.clicks("billing")
-		check("application", "devices/+/up", "missing", evil)
+		check("application", "devices/+/up", "missing", evil, "Clusters\nall", "Session on\nwest/")
 		b.clicks("Remove")
 		b.sees("moves no longer wait for it")
 		b.clicks("Remove")

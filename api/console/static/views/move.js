@@ -4,7 +4,10 @@ import { url } from '../api.js'
 import { number, span, time } from '../format.js'
 import { act, ask } from '../form.js'
 import { at, button, deviceLink, facts, head, notice, section, status, table } from '../ui.js'
-import { bar, moveState, title } from './moves.js'
+import { bar, forceField, moveState, title } from './moves.js'
+
+// forceAdvice ends the reason of a move that waits for an application.
+const forceAdvice = 'resume with --force'
 
 export async function open(page, { move: id }) {
   const here = url`/v1/moves/${id}`
@@ -16,7 +19,7 @@ export async function open(page, { move: id }) {
   async function load() {
     const m = await page.get(here), p = m.progress
     const late = p.missing ? await page.get(here + '/missing') : { items: [] }
-    replace(state, status(...moveState(m)), h('span', m.reason || (p.remaining_seconds ? `about ${span(p.remaining_seconds)} to go` : '')))
+    replace(state, status(...moveState(m)), h('span', m.reason?.replace(forceAdvice, 'go on with force') || (p.remaining_seconds ? `about ${span(p.remaining_seconds)} to go` : '')))
     replace(progress, bar(m))
     replace(numbers, facts([
       ['Chosen', number(p.total)], ['Moved', number(p.moved)], ['Connected', number(p.live)], ['Arrived', `${number(p.arrived)} of ${number(p.live)}`], ['Not arrived', number(p.missing)],
@@ -32,20 +35,26 @@ export async function open(page, { move: id }) {
     ], late.items), late.more ? h('p', { class: 'muted' }, 'There are more.') : null) : null)
     const runs = ['running', 'waiting'].includes(m.state), halted = ['paused', 'stopped'].includes(m.state)
     replace(actions,
-      runs ? button('Pause', () => act(change('pause', 'Pause', 'Paused')), { role: 'operate' }) : null, halted ? button('Go on', () => act({ ...change('resume', 'Go on', 'The move goes on'), title: 'Go on with this move' }), { role: 'operate', kind: 'primary' }) : null,
-      runs || halted ? button('Cancel', () => sure('cancel', 'Cancel', 'Devices that have moved stay where they are.', 'Cancelled'), { role: 'operate' }) : null,
-      (p.moved || p.unconfirmed) && !m.state.startsWith('revert') && !(halted && m.reverting) ? button('Revert', () => sure('revert', 'Revert', 'All devices of this move return, except those that somebody has changed since.', 'The devices return'), { role: 'operate' }) : null)
+      runs ? button('Pause', () => act(change('pause', 'Pause', 'Paused')), { role: 'operate' }) : null, halted ? button('Go on', () => act(resume), { role: 'operate', kind: 'primary' }) : null,
+      !halted && m.reason?.endsWith(forceAdvice) ? button('Go on', () => ask(resume), { role: 'operate' }) : null,
+      runs || halted ? button('Cancel', () => ask(cancel), { role: 'operate' }) : null,
+      (p.moved || p.unconfirmed) && !m.state.startsWith('revert') && !(halted && m.reverting) ? button('Revert', () => ask(revert), { role: 'operate' }) : null)
   }
 
   // change returns the options of a dialog for an action of the API.
   function change(action, label, done) {
-    return { title: `${label} this move`, action: label, request: () => ({ method: 'POST', path: `${here}/${action}` }), submit() {
+    return { title: `${label} this move`, action: label, request: ({ force }) => ({ method: 'POST', path: `${here}/${action}`, query: { force } }), submit() {
       notice(done)
       return load()
     } }
   }
 
-  const sure = (action, label, text, done) => ask({ ...change(action, label, done), text, kind: 'danger' })
+  const forcible = { fields: [forceField], early: true }
+  const resume = { ...change('resume', 'Go on', 'The move goes on'), ...forcible, title: 'Go on with this move' }
+  const revert = { ...change('revert', 'Revert', 'The devices return'), ...forcible, kind: 'danger',
+    text: 'All devices of this move return, except those that somebody has changed since.' }
+  const cancel = { ...change('cancel', 'Cancel', 'Cancelled'), action: 'Cancel the move', cancelLabel: 'Keep the move', kind: 'danger',
+    text: 'Devices that have moved stay where they are.' }
 
   await page.every(1.5, load)
 }
