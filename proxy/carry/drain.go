@@ -107,8 +107,11 @@ func (s *source) awaitSwitch() {
 // mayLinger reports whether the link may wait for the switch although the device has left. Short connections need that
 // to end a carry. But each message that arrives meanwhile is in flight, and EMQX resends it even after its expiry.
 func (s *source) mayLinger() bool {
-	t := s.t
-	return t.switching && !t.hasPassed(t.carrier.timing.linger, t.announced)
+	t, limit := s.t, s.t.carrier.timing.linger
+	if s == t.holder {
+		limit = t.carrier.timing.greeting // gateways still publish here, and the next connection can wait longer
+	}
+	return t.switching && !t.hasPassed(limit, t.announced)
 }
 
 // deleteSession deletes a session that is proven empty. MQTT 3 needs a second connection for that. The first one stays

@@ -182,3 +182,14 @@ func TestSourceDoesNotWaitLongForTheSwitchWithoutTheDevice(t *testing.T) {
 		})
 	}
 }
+
+// Gateways still publish at the holder, so it does not get the longer wait.
+func TestHolderIsReleasedSoonAfterTheDevice(t *testing.T) {
+	w := newWorld(t, mqtt.V5, 1)
+	w.undecided.Store(true)
+	device, east, west := w.beginMove()
+	device.send(disconnect)
+	east.expect(disconnect)
+	w.shorten(&w.carrier.timing.greeting)
+	west.expect(disconnect)
+}

@@ -12,7 +12,7 @@ const (
 type timing struct {
 	tick     time.Duration // between two looks at the other waits
 	login    time.Duration // a source may take to accept or refuse the device's credentials
-	greeting time.Duration // the device's CONNACK waits for the switch, or for a source that seems dead
+	greeting time.Duration // the CONNACK waits for the switch or a source that seems dead; also linger for the holder
 	slow     time.Duration // the device waits for a silent broker or for the switch
 	outage   time.Duration // newer messages wait for a source that is down or silent, from the first failure on
 	retry    time.Duration // between two attempts at a source, at least
