@@ -30,7 +30,6 @@ func (r router) Explain(key fsm.DeviceKey, connect client.ExplainQuery) client.E
 	ask.From = originIn(&connect)
 	index := r.tables.Index() // read first, so that the decision is at least as new
 	e := r.gateway.Explain(ask)
-	rewordPlacement(e.Steps)
 	_, recorded := r.tables.Device(e.Key)
 	out := client.Explanation{
 		Key: string(key), Verdict: "route", Reason: e.ClusterBy, Detail: strings.Join(e.Steps, " "), Steps: e.Steps, Cluster: string(e.Cluster),
@@ -50,16 +49,6 @@ func (r router) Explain(key fsm.DeviceKey, connect client.ExplainQuery) client.E
 		out.Nodes[i] = client.ExplainNode{Name: string(c.Name), Address: c.Address, State: c.State.String(), Draining: c.Draining, Reason: c.By, Problem: c.Problem}
 	}
 	return out
-}
-
-// rewordPlacement drops the claim that a record stems from the device's first connection. A move, a rule or an adoption
-// may have written it since.
-func rewordPlacement(steps []string) {
-	for i, step := range steps {
-		if cluster, ok := strings.CutPrefix(step, "It was placed in the cluster "); ok {
-			steps[i] = "Its record names the cluster " + strings.TrimSuffix(cluster, " when it first connected.") + "."
-		}
-	}
 }
 
 // anyKey stands for no device key where a CONNECT is described.

@@ -187,7 +187,7 @@ func (e *Explanation) tellCluster(v *View, req *Request, d *Decision) {
 			e.step("That rule leads it to the cluster %q.", name)
 		}
 	case ByPlacement:
-		e.step("It was placed in the cluster %q when it first connected.", name)
+		e.step("Its record names the cluster %q.", name)
 	case ByPolicy:
 		p := v.Topology.Settings.Unknown
 		switch p.Kind {
