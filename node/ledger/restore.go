@@ -26,10 +26,22 @@ func (l *Ledger) FollowRestores(ctx context.Context, connections iter.Seq2[fsm.S
 		if topo, err = l.tables.WaitTopology(ctx, topo); err != nil || l.tables.WaitIndex(ctx, topo.Index) != nil {
 			return
 		}
-		if topo.CarriesSessions() && (beginsCarrying(seen, topo) || l.tables.RestoredAfter(seen.Index)) {
+		restored := topo.CarriesSessions() && l.tables.RestoredAfter(seen.Index)
+		if restored || topo.CarriesSessions() && beginsCarrying(seen, topo) {
 			l.correctPlaces(ctx, connections)
 		}
+		if restored {
+			l.repeatCopies(ctx, connections)
+		}
 		seen = readBaseline(topo)
+	}
+}
+
+// repeatCopies finishes the copies whose outcome a restore has erased, because no CONNECT will.
+func (l *Ledger) repeatCopies(ctx context.Context, connections iter.Seq2[fsm.SessionOwner, fsm.Place]) {
+	for owner, at := range connections {
+		l.writer.awaitDevice(ctx, owner) // for its corrected place
+		l.copier.noteConnect(owner, at)
 	}
 }
 

@@ -49,6 +49,23 @@ func TestConnectedSessionOutlivesARestore(t *testing.T) {
 	})
 }
 
+// A restore can erase a switch together with the outcome of its copy. No CONNECT follows that would repeat the copy.
+func TestCopyIsRepeatedAfterARestore(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.Write(&fsm.RaiseFeatures{Level: fsm.LatestFeatures})
+		go w.FollowRestores(w.t.Context(), maps.All(map[fsm.SessionOwner]fsm.Place{pump: east}))
+		w.publish(values{"config": "old", "state": "on"})
+		w.store(east, values{"config": "new"})
+		w.settle()
+		w.RestoreItself()
+		s := w.settle()
+		w.wantStored(east, values{"config": "new", "state": "on"})
+		if s.At != east || !s.Left[0].Retained.Complete() {
+			w.t.Fatalf("applications still get the values of the old broker: %+v", s)
+		}
+	})
+}
+
 func TestRestoreGivesNoSessionToARefusedLogin(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.Write(&fsm.RaiseFeatures{Level: fsm.LatestFeatures})
