@@ -15,15 +15,17 @@ var sessionKinds = []string{"sessions_left", "sessions_abandoned", "sessions_wai
 // subscribeTime is how long a gateway may take to subscribe at a new broker for an application that has returned.
 const subscribeTime = 2 * time.Second
 
-// catchUpTime is how long a gateway may route by its old tables after a fault.
+// catchUpTime is how long a gateway may take to act on a change, after the step or after a fault.
 const catchUpTime = 2 * time.Second
 
 // claims has the devices that were excused by a finding which counts them, and has no room for their names.
 type claims map[*Warning][]string
 
-// hasWarning reports whether a warning of one of some kinds meets a condition.
+// hasWarning reports whether a warning of one of some kinds meets a condition. It tries those with the highest count
+// first, so that a device which two of them cover does not take the place of another device in the smaller one.
 func (e evidence) hasWarning(meets func(*Warning) bool, kinds ...string) bool {
-	return slices.ContainsFunc(e.record.Warnings, func(w *Warning) bool {
+	byCount := slices.SortedStableFunc(slices.Values(e.record.Warnings), func(a, b *Warning) int { return b.Count - a.Count })
+	return slices.ContainsFunc(byCount, func(w *Warning) bool {
 		return slices.Contains(kinds, w.Kind) && meets(w)
 	})
 }
@@ -68,8 +70,15 @@ func (e evidence) wasAtItsBroker(w *Warning, device string) bool {
 // findReturn returns a client's first working connection that began after a time, and outlasted the step of a warning.
 func (e evidence) findReturn(client string, w *Warning, after time.Time) *Connection {
 	return e.findConnection(client, func(c *Connection) bool {
-		return !c.Ready.IsZero() && c.Began.After(after) && (c.Ended.IsZero() || c.Ended.After(w.Done)) && !e.resumedAtOldBroker(c, w)
+		return !c.Ready.IsZero() && c.Began.After(after) && (c.Ended.IsZero() || c.Ended.After(w.Done)) &&
+			!wasClosedByStep(c, w) && !e.resumedAtOldBroker(c, w)
 	})
+}
+
+// wasClosedByStep reports whether a connection is the one that a finding expects at the old broker during its step.
+func wasClosedByStep(c *Connection, w *Warning) bool {
+	return strings.Contains(w.Message, "if they connect there before the change reaches them") &&
+		c.Began.Before(w.Done) && c.Ending == Broken && c.Ended.Before(w.Done.Add(catchUpTime))
 }
 
 // resumedAtOldBroker reports whether a short connection found its session through a gateway that had missed a removal.

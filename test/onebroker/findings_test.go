@@ -116,3 +116,34 @@ func TestShortVisitThroughAThawedGatewayIsNoReturn(t *testing.T) {
 		}
 	}
 }
+
+func TestConnectionThatAFindingExpectsIsNoReturn(t *testing.T) {
+	const expects = "7 devices will lose messages if they connect there before the change reaches them"
+	for name, tc := range map[string]struct {
+		message  string
+		c        Connection
+		isReturn bool
+	}{
+		"the step closes it":      {expects, Connection{Began: at(1, 3), Ended: at(1, 5), Ending: Broken}, false},
+		"the finding is another":  {"7 devices will lose messages", Connection{Began: at(1, 3), Ended: at(1, 5), Ending: Broken}, true},
+		"the device leaves":       {expects, Connection{Began: at(1, 3), Ended: at(1, 5), Ending: Left}, true},
+		"it breaks much later":    {expects, Connection{Began: at(1, 3), Ended: at(2, 0), Ending: Broken}, true},
+		"it began after the step": {expects, Connection{Began: at(1, 5), Ended: at(1, 5), Ending: Broken}, true},
+	} {
+		w := &Warning{Finding: client.Finding{Message: tc.message}, Shown: at(1, 2), Done: at(1, 4)}
+		tc.c.Ready = tc.c.Began
+		e := evidence{record: &Record{Connections: map[string][]*Connection{meter: {&tc.c}}}}
+		if got := e.findReturn(meter, w, w.Shown) != nil; got != tc.isReturn {
+			t.Errorf("%s: counts as a return: %v", name, got)
+		}
+	}
+}
+
+func TestDeviceClaimsThePlaceInTheLargerFinding(t *testing.T) {
+	small := &Warning{Finding: client.Finding{Kind: "k", Count: 1}}
+	large := &Warning{Finding: client.Finding{Kind: "k", Count: 2}}
+	e := evidence{record: &Record{Warnings: []*Warning{small, large}}, claims: claims{}}
+	if !e.hasWarning(func(w *Warning) bool { return e.countsDevice(w, "a") }, "k") || !e.countsDevice(small, "b") {
+		t.Errorf("claims: %v and %v", e.claims[small], e.claims[large])
+	}
+}

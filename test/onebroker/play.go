@@ -267,7 +267,11 @@ func (g *game) compareRetained(ctx context.Context, ending bool) error {
 		scope.Absent[id] = !p.isAwake()
 	}
 	if !ending { // the next round changes the values
-		defer g.turnout.note(func(r *Record, _ int) { clear(r.Found) })
+		defer func() {
+			if !g.hasFailed() { // or the kept record would lack the evidence
+				g.turnout.note(func(r *Record, _ int) { clear(r.Found) })
+			}
+		}()
 	}
 	var failure error
 	err := g.retry(ctx, func() error {
