@@ -156,6 +156,7 @@ func start(t *testing.T, expect, more int) *fleet {
 		f.add()
 	}
 	f.ready()
+	levelIs(t, fsm.LatestFeatures, f.all...) // a gateway that the test stops or makes up would hold it back for good
 	return f
 }
 
