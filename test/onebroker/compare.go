@@ -81,10 +81,7 @@ func Compare(h *History, plain, turnout *Record, scope Scope) (all []Difference)
 	slices.SortFunc(all, func(a, b Difference) int {
 		return cmp.Or(cmp.Compare(a.Round, b.Round), cmp.Compare(a.String(), b.String()))
 	})
-	claimed := claims{}
-	for i := range all {
-		all[i].Excuse = findExcuse(h, turnout, &all[i], claimed)
-	}
+	assignExcuses(h, turnout, all)
 	return all
 }
 

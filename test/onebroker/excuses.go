@@ -73,8 +73,34 @@ type evidence struct {
 	history *History
 	record  *Record
 	client  Client
-	sent    *Sent // nil unless it is about one message
-	claims  claims
+	sent    *Sent  // nil unless it is about one message
+	claims  claims // nil: only the devices that a finding names count
+}
+
+// assignExcuses finds the excuses of all differences. A finding has only as many places for devices without a name as it
+// counts, so a difference takes one only if nothing else excuses it. Those that find none get the first choice once.
+func assignExcuses(h *History, turnout *Record, all []Difference) {
+	var open []*Difference
+	for i := range all {
+		if all[i].Excuse = findExcuse(h, turnout, &all[i], nil); all[i].Excuse == "" {
+			open = append(open, &all[i])
+		}
+	}
+	for range 2 {
+		var excused, unexcused []*Difference
+		claimed := claims{}
+		for _, d := range open {
+			if d.Excuse = findExcuse(h, turnout, d, claimed); d.Excuse == "" {
+				unexcused = append(unexcused, d)
+			} else {
+				excused = append(excused, d)
+			}
+		}
+		if len(unexcused) == 0 {
+			return
+		}
+		open = append(unexcused, excused...)
+	}
 }
 
 func findExcuse(h *History, turnout *Record, d *Difference, claimed claims) string {

@@ -35,7 +35,7 @@ func (e evidence) countsDevice(w *Warning, device string) bool {
 	if slices.Contains(w.Examples, device) || slices.Contains(e.claims[w], device) {
 		return true
 	}
-	if len(w.Examples)+len(e.claims[w]) >= w.Count {
+	if e.claims == nil || len(w.Examples)+len(e.claims[w]) >= w.Count {
 		return false
 	}
 	e.claims[w] = append(e.claims[w], device)

@@ -147,3 +147,20 @@ func TestDeviceClaimsThePlaceInTheLargerFinding(t *testing.T) {
 		t.Errorf("claims: %v and %v", e.claims[small], e.claims[large])
 	}
 }
+
+// The meter has a finding of its own, and its loss fits the later one too. That one has a single place left.
+func TestNamedDeviceLeavesThePlaceInAnotherFinding(t *testing.T) {
+	h, r := History{Clients: []Client{{ID: meter}, {ID: "meter-9"}}}, newPerfectRecord()
+	warns("sessions_left", 1, "", meter)(&h, r)
+	warns("sessions_left", 2, "", "meter-2")(&h, r)
+	r.Connections[meter] = nil
+	all := []Difference{{Kind: Lost, Client: meter, Payload: "b"}, {Kind: Lost, Client: "meter-9", Payload: "b"}}
+	if assignExcuses(&h, r, all); len(ListUnexcused(all)) != 0 {
+		t.Errorf("no excuse for %v", ListUnexcused(all))
+	}
+	all = append(all, Difference{Kind: Lost, Client: "meter-8", Payload: "b"})
+	h.Clients = append(h.Clients, Client{ID: "meter-8"})
+	if assignExcuses(&h, r, all); len(ListUnexcused(all)) != 1 {
+		t.Errorf("two devices share the last place, so one must lack an excuse: %v", ListUnexcused(all))
+	}
+}
