@@ -128,6 +128,15 @@ func TestMoveAndBack(t *testing.T) {
 				t.Errorf("after the pause: %+v", m)
 			}
 			b.clicks("Go on")
+			// The devices are imported, which is a finding for those that no earlier move has taken.
+			const confirm = "Go on all the same"
+			b.until("the move or its finding", func(text string) bool {
+				return strings.Contains(text, "running") || strings.Contains(text, confirm)
+			})
+			if w == windows[0] || strings.Contains(b.text(), confirm) {
+				b.sees("never connected to cluster west through a gateway")
+				b.clicks(confirm)
+			}
 			b.sees("running")
 			b.clicks("Revert")
 			b.sees("All devices of this move return")
