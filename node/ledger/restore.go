@@ -28,7 +28,7 @@ func (l *Ledger) FollowRestores(ctx context.Context, connections iter.Seq2[fsm.S
 		}
 		restored := topo.CarriesSessions() && l.tables.RestoredAfter(seen.Index)
 		if restored || topo.CarriesSessions() && beginsCarrying(seen, topo) {
-			l.correctPlaces(ctx, connections)
+			l.correctPlaces(ctx, connections, func(c fsm.ClusterID) bool { return restored || seen.NotCarrying[c] })
 		}
 		if restored {
 			l.repeatCopies(ctx, connections)
@@ -65,12 +65,16 @@ func beginsCarrying(before baseline, now *fsm.Topology) bool {
 	})
 }
 
-func (l *Ledger) correctPlaces(ctx context.Context, connections iter.Seq2[fsm.SessionOwner, fsm.Place]) {
+// correctPlaces leaves sessions alone in the clusters that isDoubted rejects. Their devices may be in the middle of a
+// carry, which switches only when the new broker has the subscriptions.
+func (l *Ledger) correctPlaces(
+	ctx context.Context, connections iter.Seq2[fsm.SessionOwner, fsm.Place], isDoubted func(fsm.ClusterID) bool,
+) {
 	queued := 0
 	for owner, at := range connections {
 		s := l.tables.StoredSession(owner.Key, owner.Tenant)
 		// A withheld session belongs to another login than the connected one.
-		if s.At.Cluster == 0 || s.IsWithheld() || l.tables.Topology().SharesSessions(s.At, at) {
+		if s.At.Cluster == 0 || s.IsWithheld() || !isDoubted(s.At.Cluster) || l.tables.Topology().SharesSessions(s.At, at) {
 			continue
 		}
 		l.writer.enqueue(fsm.SessionChange{Owner: owner, At: at, Connect: true, Clean: s.Clean}, nil)

@@ -93,3 +93,19 @@ func TestSettingFindsADeviceThatIsAwayFromHome(t *testing.T) {
 		}
 	})
 }
+
+// The device may be in the middle of a carry, and its new broker may still lack the subscriptions.
+func TestSettingOfAnotherClusterSwitchesNoSession(t *testing.T) {
+	simulate(t, func(w *world) {
+		go w.FollowRestores(w.t.Context(), maps.All(map[fsm.SessionOwner]fsm.Place{pump: east}))
+		other := *w.Topology().ClusterByID(east.Cluster)
+		for _, on := range []bool{false, true} {
+			other.Spec.CarrySessions = on
+			w.Write(&fsm.PutCluster{Name: other.Name, Spec: other.Spec})
+			w.settle()
+		}
+		if s := w.settle(); s.At != west {
+			w.t.Fatalf("messages go to %v, which has not got the session", s.At)
+		}
+	})
+}
