@@ -151,7 +151,7 @@ func isDraining(topo *fsm.Topology, p fsm.Place) bool {
 
 func (t *Tally) addPath(h *fsm.Holding, p path) {
 	p.session = locateSession(t.before.topo, h)
-	p.passedOn = p.session.Cluster == 0 && h.Moved.By != 0
+	p.passedOn = p.session.Cluster == 0 && h.Moved.By != 0 && h.Moved.Stage != fsm.StageListed
 	for _, left := range h.Session.Left {
 		if left.Outcome.Waiting() {
 			t.countWaiting(h, left.Place, &p)

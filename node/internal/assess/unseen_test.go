@@ -56,3 +56,16 @@ func TestFindingsAboutWhatGatewaysHaveNotSeen(t *testing.T) {
 		}, "", ""},
 	})
 }
+
+// The list of a move marks a device before the move takes it.
+func TestImportedDeviceCountsUntilAMoveHasTakenIt(t *testing.T) {
+	for stage, want := range map[fsm.MoveStage]string{fsm.StageListed: "sessions_unplaced 1 old", fsm.StageIdle: ""} {
+		w := newWorld(t)
+		w.write(w.putCluster("east", withoutCarrying))
+		h := fsm.Holding{Device: fsm.Device{Key: "old", Cluster: w.place("east", "e1").Cluster, Origin: fsm.OriginAssigned}}
+		h.Moved = fsm.MoveMark{By: 1, Stage: stage}
+		tally := w.assessor.Begin()
+		tally.AddMoved(&h, w.place("west", "w1"))
+		checkAssessment(t, tally.Finish(t.Context()), "1 east>west", want)
+	}
+}
