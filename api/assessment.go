@@ -128,7 +128,10 @@ func (a *API) catchUpBriefly(ctx context.Context) {
 }
 
 // BlockedError says that a change was not made, because a finding blocks it.
-type BlockedError struct{ Assessment *client.Assessment }
+type BlockedError struct {
+	Assessment *client.Assessment
+	New        []client.Finding // if not empty, the reason is that the request did not accept these
+}
 
 func (*BlockedError) Error() string { return "a finding blocks the change" }
 
@@ -142,6 +145,17 @@ func refuseLoss(found *client.Assessment) *problem {
 		}
 	}
 	p.Assessment = found
+	return p
+}
+
+// refuseNewFindings lists the findings that the request did not accept as errors.
+func refuseNewFindings(e *BlockedError) *problem {
+	p := newProblem(http.StatusConflict, client.CodeInUse,
+		"nothing was changed, because there are findings that were not accepted; repeat the dry run")
+	for _, f := range e.New[:min(len(e.New), maxProblems)] {
+		p.Errors = append(p.Errors, client.FieldError{Location: "query.accept", Message: f.Text()})
+	}
+	p.Assessment = e.Assessment
 	return p
 }
 

@@ -129,9 +129,10 @@ func earlier(a, b time.Time) time.Time {
 }
 
 type restoreSnapshotInput struct {
-	DryRun       bool `query:"dry_run" doc:"Do everything but replace the tables; any gateway can"`
-	OtherCluster bool `query:"force_other_cluster" doc:"Take a backup of another cluster of gateways; this one stays who it is"`
-	Force        bool `query:"force" doc:"true: restore it although a finding blocks that"`
+	DryRun       bool   `query:"dry_run" doc:"Do everything but replace the tables; any gateway can"`
+	OtherCluster bool   `query:"force_other_cluster" doc:"Take a backup of another cluster of gateways; this one stays who it is"`
+	Force        bool   `query:"force" doc:"true: restore it although a finding blocks that"`
+	Accept       string `query:"accept" maxLength:"8192" doc:"The field accept of a dry run. A new finding then refuses the restore, even with force"`
 	rawRequest
 }
 
@@ -144,7 +145,9 @@ func (a *API) restoreSnapshot(ctx context.Context, in *restoreSnapshotInput) (*a
 	if in.DryRun {
 		infoFrom(ctx).outcome = "dry_run"
 	}
-	options := client.RestoreOptions{DryRun: in.DryRun, OtherCluster: in.OtherCluster, Force: in.Force}
+	options := client.RestoreOptions{
+		DryRun: in.DryRun, OtherCluster: in.OtherCluster, Force: in.Force, Accept: client.Accepted(in.Accept),
+	}
 	out, err := a.opts.Snapshots.Restore(ctx, body, options, a.author(ctx))
 	if err != nil {
 		if body.begun || in.request.Header.Get("Expect") == "" {
@@ -167,6 +170,8 @@ func (a *API) snapshotProblem(err error) *problem {
 	var refused *fsm.Error
 	var blocked *BlockedError
 	switch {
+	case errors.As(err, &blocked) && len(blocked.New) > 0:
+		return refuseNewFindings(blocked)
 	case errors.As(err, &blocked):
 		return refuseLoss(blocked.Assessment)
 	case errors.Is(err, ErrBusy):

@@ -3,13 +3,18 @@ package node
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/test/harness/await"
 )
 
 // A backup whose identity template the API would refuse would leave a gateway without any key for its devices: it is not restored, nor said to be fit for it.
@@ -60,6 +65,70 @@ func TestRestoreRefusesAnIdentityThatIsNone(t *testing.T) {
 	}
 	if err := n.Close(t.Context()); err != nil {
 		t.Error(err)
+	}
+}
+
+// A device reaches a node between the dry run and a forced restore that forgets this node.
+func TestForcedRestoreAcceptsOnlyTheFindingsOfItsDryRun(t *testing.T) {
+	n := newNode(t, testConfig(t))
+	if err := n.Open(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	defer closeNode(t, n)
+	waitReady(t, n)
+	ctx, cancel := context.WithTimeout(t.Context(), testLimit)
+	defer cancel()
+	write := func(c fsm.Command) {
+		t.Helper()
+		until(t, ctx, fmt.Sprintf("%T", c), func() error { _, err := n.peer.Propose(ctx, c); return err })
+	}
+	spec := fsm.DefaultSpec()
+	spec.Driver, spec.Addresses = fsm.DriverStatic, map[fsm.NodeName]string{}
+	addNode := func(name fsm.NodeName) (node fsm.Node) {
+		broker, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = broker.Close() })
+		spec.Addresses[name] = broker.Addr().String()
+		write(&fsm.PutCluster{Name: "west", Spec: spec})
+		await.True(t, "the node", func() (found bool) {
+			node, found = n.tables.Topology().Cluster("west").NodeByName(name)
+			return found
+		})
+		return node
+	}
+	addNode("w1")
+	write(&fsm.PutDevices{Changes: []fsm.DeviceChange{{Key: "pump", Cluster: new(fsm.ClusterName("west"))}}})
+	var backup bytes.Buffer
+	door := snapshots{n.peer, n.assessor}
+	until(t, ctx, "a backup", func() error { backup.Reset(); return door.Save(ctx, &backup) })
+	restore := func(o client.RestoreOptions) (client.RestoreResult, error) {
+		return door.Restore(ctx, bytes.NewReader(backup.Bytes()), o, nil)
+	}
+	runDry := func() client.Accepted {
+		t.Helper()
+		res, err := restore(client.RestoreOptions{DryRun: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return res.Accept
+	}
+	added, west := addNode("w2"), n.tables.Topology().Cluster("west")
+	early := runDry()
+	write(&fsm.Bind{Bindings: []fsm.Binding{{Key: "pump", Cluster: west.ID, Node: added.ID}}})
+
+	namesPump := func(f client.Finding) bool { return slices.Contains(f.Examples, "pump") }
+	res, err := restore(client.RestoreOptions{Force: true, Accept: early})
+	if blocked, ok := errors.AsType[*api.BlockedError](err); !ok || !slices.ContainsFunc(blocked.New, namesPump) {
+		t.Fatalf("no dry run has named the device, and the restore ends with %+v, %v", res.Assessment, err)
+	}
+	if len(n.tables.Topology().Cluster("west").Nodes) != 2 {
+		t.Fatal("the refused restore has changed the tables")
+	}
+	res, err = restore(client.RestoreOptions{Force: true, Accept: runDry()})
+	if err != nil || !slices.ContainsFunc(res.Assessment.Findings, namesPump) {
+		t.Fatalf("%+v, %v", res.Assessment, err)
 	}
 }
 

@@ -33,8 +33,8 @@ func (s snapshots) Restore(ctx context.Context, r io.Reader, o client.RestoreOpt
 	var refused error // the backup is not at fault
 	inspect := func(restored *fsm.Tables) error {
 		found, refused = s.assessor.AssessRestore(ctx, restored, o.DryRun)
-		if found.Blocks() && !o.DryRun && !o.Force {
-			refused = &api.BlockedError{Assessment: found}
+		if refused == nil && !o.DryRun {
+			refused = checkFindings(found, o)
 		}
 		return refused
 	}
@@ -44,10 +44,25 @@ func (s snapshots) Restore(ctx context.Context, r io.Reader, o client.RestoreOpt
 	if err != nil {
 		return client.RestoreResult{}, cmp.Or(refused, backupError(err))
 	}
-	return client.RestoreResult{
+	result := client.RestoreResult{
 		DryRun: o.DryRun, Backup: duty.DescribeBackup(report.Header), Index: report.Tables.Checksum.Index, Checksum: report.Tables.Checksum.String(),
 		Devices: report.Tables.Devices, Clusters: report.Tables.Clusters, Assessment: found,
-	}, nil
+	}
+	if o.DryRun && found != nil {
+		result.Accept = client.Accept(found.Findings)
+	}
+	return result, nil
+}
+
+// checkFindings returns the reason not to restore, or nil.
+func checkFindings(found *client.Assessment, o client.RestoreOptions) error {
+	if found.Blocks() && !o.Force {
+		return &api.BlockedError{Assessment: found}
+	}
+	if unseen := o.Accept.ListNew(found.Findings); o.Accept != "" && len(unseen) > 0 {
+		return &api.BlockedError{Assessment: found, New: unseen}
+	}
+	return nil
 }
 
 func backupError(err error) error {

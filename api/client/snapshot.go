@@ -33,6 +33,7 @@ type RestoreResult struct {
 	Clusters int    `json:"clusters"`
 
 	Assessment *Assessment `json:"assessment,omitempty" doc:"What the restore does to devices and applications"`
+	Accept     Accepted    `json:"accept,omitempty" doc:"Of a dry run: pass it as accept, so that a new finding refuses the restore"`
 }
 
 // RestoreOptions say how a backup is taken back.
@@ -40,6 +41,8 @@ type RestoreOptions struct {
 	DryRun       bool // verify everything and replace nothing
 	OtherCluster bool // take a backup of another cluster of gateways
 	Force        bool // also if a finding blocks the restore
+	// Accept, if set, refuses the restore if it has a finding beyond these, even with Force. Older gateways refuse it.
+	Accept Accepted
 }
 
 // SaveSnapshot streams a backup of the gateway's tables into w. It has no timeout but ctx. What w got is a backup only if there was no error and
@@ -63,5 +66,8 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
 // CodeNotLeader.
 func (c *Client) RestoreSnapshot(ctx context.Context, backup io.Reader, o RestoreOptions) (RestoreResult, error) {
 	q := addFlags(url.Values{}, map[string]bool{"dry_run": o.DryRun, "force_other_cluster": o.OtherCluster, "force": o.Force})
+	if o.Accept != "" {
+		q.Set("accept", string(o.Accept))
+	}
 	return callUnbounded[RestoreResult](ctx, c, request{method: http.MethodPut, path: "/v1/snapshot", query: q, stream: backup, media: mediaOctets})
 }

@@ -77,7 +77,7 @@ func runChange[R any](ctx context.Context, a *app, k *changeFlags, c assessedCha
 		}
 	}
 	res, err := sendChange(k, c, false)
-	if p, ok := errors.AsType[*client.Problem](err); ok && p.Assessment.Blocks() {
+	if p, ok := errors.AsType[*client.Problem](err); ok {
 		a.printFindings(k, p.Assessment)
 	}
 	if err != nil {
@@ -185,7 +185,6 @@ func reportWaiting(w io.Writer, what string, period time.Duration) (stop func())
 // the dry run after each yes, until that has no new finding. It returns nil if the change is to be made.
 func confirmChange[R any](ctx context.Context, a *app, k *changeFlags, c assessedChange[R]) error {
 	var accepted []client.Finding
-	isNew := func(f client.Finding) bool { return isNewFinding(f, accepted) }
 	for {
 		res, err := sendDryRun(a, k, c)
 		switch p, refused := errors.AsType[*client.Problem](err); {
@@ -197,7 +196,7 @@ func confirmChange[R any](ctx context.Context, a *app, k *changeFlags, c assesse
 			return err
 		}
 		found := c.assessment(res)
-		if found == nil || !slices.ContainsFunc(found.Findings, isNew) {
+		if found == nil || len(client.Accept(accepted).ListNew(found.Findings)) == 0 {
 			return nil
 		}
 		if accepted != nil {

@@ -127,9 +127,15 @@ func (g *assessingGateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			plan.Warnings = []string{g.found.Findings[0].Text()}
 		}
 		out["plan"], out["dry_run"], out["changes"] = plan, true, map[string]any{"assessment": g.found}
+		if g.found != nil && path == "/v1/snapshot" {
+			out["accept"] = client.Accept(g.found.Findings)
+		}
 		if len(g.later) > 0 {
 			g.found, g.later = g.later[0], g.later[1:]
 		}
+	case q.Has("accept") && len(client.Accepted(q.Get("accept")).ListNew(g.found.Findings)) > 0:
+		problem = client.Problem{Status: http.StatusConflict, Code: client.CodeInUse, Assessment: g.found}
+		problem.Errors = []client.FieldError{{Location: "query.accept", Message: "is outdated"}}
 	case g.found.Blocks() && !q.Has("force"):
 		problem = client.Problem{Status: http.StatusConflict, Code: client.CodeInUse, Assessment: g.found}
 		problem.Errors = []client.FieldError{{Location: "query.force", Message: g.found.Findings[0].Text()}}
@@ -255,5 +261,23 @@ func TestVerifyingBackupSucceedsDespiteFindings(t *testing.T) {
 	r := run(t, nil, "", changeVerb{line: "snapshot restore FILE"}.args(t, g, "")...)
 	if r.code != exitOK || g.hasWritten(t) || !strings.Contains(r.stderr, errWouldBlock.Error()) {
 		t.Errorf("%+v", r)
+	}
+}
+
+func TestRestoreShowsFindingsThatAroseAfterItsDryRun(t *testing.T) {
+	g := newAssessingGateway(t, harmless)
+	g.later = []*client.Assessment{lossy}
+	restore := func(flags string) result {
+		return run(t, nil, "", changeVerb{line: "snapshot restore FILE"}.args(t, g, flags)...)
+	}
+	if r := restore(""); !strings.Contains(r.stdout, "with --yes --accept none on the leader") {
+		t.Fatalf("%+v", r)
+	}
+	r := restore("--yes --force --accept none")
+	if r.code == exitOK || g.hasWritten(t) || !strings.Contains(r.stderr, findingText) {
+		t.Fatalf("with --accept: %+v", r)
+	}
+	if r = restore("--yes --force"); r.code != exitOK || !strings.Contains(r.stderr, findingText) {
+		t.Fatalf("without it: %+v", r)
 	}
 }

@@ -3,8 +3,6 @@ package main
 import (
 	"fmt"
 	"io"
-	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/turnout-mqtt/turnout/api/client"
@@ -50,36 +48,6 @@ func (a *app) printFindings(k *changeFlags, found *client.Assessment) {
 			fmt.Fprintf(a.stderr, "turnout: %s: %s: %s%s\n", a.running, oneLine(label), text, describeRemedy(a.stderr, f))
 		}
 	}
-}
-
-// countedPart matches the part of a finding's message that says how many it concerns: 2 applications ("a", "b").
-var countedPart = regexp.MustCompile(
-	`(^| )\d+ (device|application|gateway|cluster|broker)s?( \(("([^"\\]|\\.)*"|, |\.\.\.)+\))?`)
-
-// samplePart matches a topic that stands for many.
-var samplePart = regexp.MustCompile(` such as "([^"\\]|\\.)*"`)
-
-// subjectOf returns what a finding says, without the parts that vary between dry runs. Only the message names the place.
-func subjectOf(f client.Finding) string {
-	if f.Kind == "channel_untested" { // its message ends in a network error, and its examples name the cluster
-		return ""
-	}
-	return samplePart.ReplaceAllString(countedPart.ReplaceAllString(f.Message, ""), "")
-}
-
-// isNewFinding reports whether a finding says more than those that the person has accepted. Devices come and go, so
-// their names do not matter, and their count may grow by a tenth. The console's findings.js has the same rule.
-func isNewFinding(f client.Finding, accepted []client.Finding) bool {
-	return !slices.ContainsFunc(accepted, func(old client.Finding) bool {
-		switch {
-		case old.Kind != f.Kind, old.Severity != f.Severity, old.Blocks != f.Blocks, subjectOf(old) != subjectOf(f):
-			return false
-		case f.Unit == "device":
-			return f.Count <= old.Count+old.Count/10
-		}
-		isUnseen := func(name string) bool { return !slices.Contains(old.Examples, name) }
-		return f.Count <= old.Count && !slices.ContainsFunc(f.Examples, isUnseen)
-	})
 }
 
 // describeFinding returns the message of a finding, with its examples unless the message names them.

@@ -152,6 +152,7 @@ func backupFields(b client.Backup) []field {
 
 func (a *app) snapshotRestore() *cobra.Command {
 	var other bool
+	var accept string
 	c := &cobra.Command{
 		Use: "restore FILE", Short: "Replace the tables of all gateways with a backup", Args: cobra.ExactArgs(1),
 		Long: `Replace the tables of all gateways with a backup, after a disaster. All writes since the backup are lost, and writes in progress fail with an
@@ -165,6 +166,8 @@ session is closed.`,
 	f.BoolVar(&w.dry, "dry-run", false,
 		"only verify, even with --yes; the exit code is 1 if the restore would be refused")
 	f.BoolVar(&w.force, "force", false, forceUsage)
+	f.StringVar(&accept, "accept", "",
+		"restore only if there is no new finding, even with --force; a run without --yes prints the `text`")
 	f.BoolVar(&other, "force-other-cluster", false, "accept a backup of another cluster of gateways")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		in, err := os.Open(args[0])
@@ -187,7 +190,9 @@ session is closed.`,
 					}
 					backup, sent = in, true
 				}
-				options := client.RestoreOptions{DryRun: o.DryRun, OtherCluster: other, Force: o.Force}
+				options := client.RestoreOptions{
+					DryRun: o.DryRun, OtherCluster: other, Force: o.Force, Accept: client.Accepted(accept),
+				}
 				if res, err = cl.RestoreSnapshot(ctx, backup, options); err != nil {
 					err = restoreError(err, !o.DryRun)
 				}
@@ -214,8 +219,12 @@ func (a *app) printRestore(res client.RestoreResult) (err error) {
 		return err
 	}
 	if res.DryRun {
-		_, err = fmt.Fprintln(a.stdout,
-			"\nnothing was changed; to restore this backup, run the command with --yes on the leader")
+		flags := "--yes"
+		if res.Accept != "" { // an older gateway sends none
+			flags += " --accept " + cell(string(res.Accept))
+		}
+		_, err = fmt.Fprintf(a.stdout,
+			"\nnothing was changed; to restore this backup, run the command with %s on the leader\n", flags)
 		return err
 	}
 	_, err = fmt.Fprintf(a.stdout, "\nrestored: tables at index %d, checksum %s\n", res.Index, res.Checksum)

@@ -167,6 +167,9 @@ func (o *operator) restoreBackup(backup []byte) request {
 			ctx, cancel := context.WithTimeout(ctx, applicationTimeout)
 			defer cancel()
 			options := client.RestoreOptions{DryRun: w.DryRun, Force: w.Force}
+			if !w.DryRun {
+				options.Accept = o.accepted
+			}
 			res, err = api.RestoreSnapshot(ctx, bytes.NewReader(backup), options)
 			return err
 		}

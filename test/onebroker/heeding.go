@@ -28,6 +28,8 @@ const (
 	// findingPatience is how long the operator repeats a dry run whose findings should pass.
 	findingPatience = 15 * time.Second
 	dryRunPause     = 500 * time.Millisecond
+	// maxWrites is how often the operator sends a change that is refused for its findings.
+	maxWrites = 5
 )
 
 // passingKinds are findings whose remedy is to wait, unless they name a client that stays away.
@@ -57,12 +59,7 @@ func (o *operator) take(ctx context.Context, step Step, r request) Outcome {
 	}
 	shown := time.Now()
 	if err == nil && (!o.history.Heeds || len(selectRisks(findings)) == 0) {
-		_, err = o.send(ctx, r, w)
-		if p, ok := errors.AsType[*client.Problem](err); ok && p.Assessment.Blocks() {
-			if findings, err = append(findings, p.Assessment.Findings...), nil; !o.history.Heeds {
-				_, err = o.send(ctx, r, client.WriteOptions{Force: true})
-			}
-		}
+		findings, err = o.write(ctx, r, w, findings)
 		if isUnanswered(err) || hasCode(err, client.CodeUnknown) || hasCode(err, client.CodeTimeout) {
 			err = nil // it may have been written
 		}
@@ -91,6 +88,29 @@ func (o *operator) take(ctx context.Context, step Step, r request) Outcome {
 		}
 	})
 	return Risked
+}
+
+// write makes a change, and returns the findings that the operator saw before it: those of the dry run and of
+// refusals. The answer to a change that was made comes too late to be a warning, so its findings do not count.
+func (o *operator) write(
+	ctx context.Context, r request, w client.WriteOptions, seen []client.Finding,
+) ([]client.Finding, error) {
+	for try := 1; ; try++ {
+		o.accepted = client.Accept(seen)
+		_, err := o.send(ctx, r, w)
+		p, refused := errors.AsType[*client.Problem](err)
+		switch {
+		case !refused || p.Assessment == nil || try == maxWrites:
+			return seen, err
+		case p.Assessment.Blocks() && !w.Force:
+			seen, w.Force = append(seen, p.Assessment.Findings...), !o.history.Heeds
+		default:
+			seen = append(seen, o.accepted.ListNew(p.Assessment.Findings)...)
+		}
+		if o.history.Heeds && len(selectRisks(seen)) > 0 {
+			return seen, nil
+		}
+	}
 }
 
 func (o *operator) send(ctx context.Context, r request, w client.WriteOptions) (found *client.Assessment, err error) {

@@ -29,6 +29,8 @@ type operator struct {
 
 	stopped sync.Map // the nodes whose brokers are gone for good
 
+	accepted client.Accepted // the findings that the operator has seen of the change that it is sending
+
 	// These hold for one round.
 	round   []Step
 	through string          // a gateway that no step concerns
