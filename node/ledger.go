@@ -19,6 +19,7 @@ func (n *Node) buildLedger(o Options, mux rpc.Mux) error {
 	n.ledger = ledger.New(ledger.Options{
 		Tables: n.tables, Peer: n.peer, Retained: n.retained, Lister: n.commander.SubscriptionLister,
 		Recording: func(then time.Time) bool { return n.gateway.IsRecording(then) }, // the gateway is built later
+		Arriving:  func(o fsm.SessionOwner, at fsm.Place) bool { return n.gateway.IsArriving(o, at) },
 		Connected: n.hasSessionAt, Logger: n.partLogger("carry"), Registerer: o.Registerer,
 	})
 	return nil

@@ -83,6 +83,11 @@ func (g *Gateway) ReconnectDevice(owner fsm.SessionOwner, at fsm.Place) {
 	})
 }
 
+// IsArriving reports whether the carry of a device to a place has yet to switch. Any goroutine may call it.
+func (g *Gateway) IsArriving(owner fsm.SessionOwner, at fsm.Place) bool {
+	return g.carrier.IsArriving(owner, at)
+}
+
 // CloseReason is the reason for closing a session.
 type CloseReason relay.Cause
 

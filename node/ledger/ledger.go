@@ -31,6 +31,8 @@ type Options struct {
 	Lister func(*fsm.Cluster) driver.SubscriptionLister
 	// Connected reports whether a device is connected to a place through this gateway.
 	Connected func(fsm.DeviceKey, fsm.Place) bool
+	// Arriving reports whether the carry of a device to a place has yet to note its switch.
+	Arriving func(fsm.SessionOwner, fsm.Place) bool
 	// Recording reports whether the record of a device that connected by then may still be unwritten. It may be nil.
 	Recording  func(then time.Time) bool
 	Logger     *slog.Logger

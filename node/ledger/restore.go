@@ -4,8 +4,10 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 )
 
 // FollowRestores corrects the places of this gateway's connections after each restore of a backup, until ctx ends. A
@@ -28,12 +30,65 @@ func (l *Ledger) FollowRestores(ctx context.Context, connections iter.Seq2[fsm.S
 		}
 		restored := topo.CarriesSessions() && l.tables.RestoredAfter(seen.Index)
 		if restored || topo.CarriesSessions() && beginsCarrying(seen, topo) {
-			l.correctPlaces(ctx, connections, func(c fsm.ClusterID) bool { return restored || seen.NotCarrying[c] })
-		}
-		if restored {
-			l.repeatCopies(ctx, connections)
+			l.correctConnections(ctx, connections, correction{restored, seen.NotCarrying})
 		}
 		seen = readBaseline(topo)
+	}
+}
+
+// arrivalPause is the time between two looks at the carries that a correction waits for.
+const arrivalPause = 100 * time.Millisecond
+
+// correction says why the tables may have sessions at wrong places.
+type correction struct {
+	restored    bool                   // any session may be wrong
+	notCarrying map[fsm.ClusterID]bool // otherwise, only those in these clusters, which did not carry sessions
+}
+
+// correctConnections corrects a device in the middle of a carry later, in the background. The carry switches only when
+// the new broker has the subscriptions, and an earlier switch would lose messages.
+func (l *Ledger) correctConnections(
+	ctx context.Context, connections iter.Seq2[fsm.SessionOwner, fsm.Place], why correction,
+) {
+	if arriving := l.correctArrived(ctx, connections, why); len(arriving) > 0 {
+		l.tasks.start(func(ctx context.Context) {
+			for len(arriving) > 0 && sleep.For(ctx, arrivalPause) {
+				arriving = l.correctArrived(ctx, l.selectConnected(ctx, arriving), why)
+			}
+		})
+	}
+}
+
+// correctArrived returns the connections that it has left out, because their carries have yet to switch.
+func (l *Ledger) correctArrived(
+	ctx context.Context, connections iter.Seq2[fsm.SessionOwner, fsm.Place], why correction,
+) (arriving map[connection]bool) {
+	arriving = map[connection]bool{}
+	arrived := func(yield func(fsm.SessionOwner, fsm.Place) bool) {
+		for owner, at := range connections {
+			if c := (connection{owner, at}); arriving[c] || l.writer.o.Arriving(owner, at) {
+				arriving[c] = true
+			} else if !yield(owner, at) {
+				return
+			}
+		}
+	}
+	if l.correctPlaces(ctx, arrived, why); why.restored {
+		l.repeatCopies(ctx, arrived)
+	}
+	return arriving
+}
+
+// selectConnected yields the devices that are still connected. It first waits for the notes of their carries, which may
+// say that the old broker has refused the login.
+func (l *Ledger) selectConnected(ctx context.Context, all map[connection]bool) iter.Seq2[fsm.SessionOwner, fsm.Place] {
+	return func(yield func(fsm.SessionOwner, fsm.Place) bool) {
+		for c := range all {
+			l.writer.awaitDevice(ctx, c.owner)
+			if l.writer.o.Connected(c.owner.Key, c.at) && !yield(c.owner, c.at) {
+				return
+			}
+		}
 	}
 }
 
@@ -65,16 +120,14 @@ func beginsCarrying(before baseline, now *fsm.Topology) bool {
 	})
 }
 
-// correctPlaces leaves sessions alone in the clusters that isDoubted rejects. Their devices may be in the middle of a
-// carry, which switches only when the new broker has the subscriptions.
-func (l *Ledger) correctPlaces(
-	ctx context.Context, connections iter.Seq2[fsm.SessionOwner, fsm.Place], isDoubted func(fsm.ClusterID) bool,
-) {
+// correctPlaces switches each doubted session to the place of its connection.
+func (l *Ledger) correctPlaces(ctx context.Context, connections iter.Seq2[fsm.SessionOwner, fsm.Place], why correction) {
 	queued := 0
 	for owner, at := range connections {
 		s := l.tables.StoredSession(owner.Key, owner.Tenant)
+		doubted := why.restored || why.notCarrying[s.At.Cluster]
 		// A withheld session belongs to another login than the connected one.
-		if s.At.Cluster == 0 || s.IsWithheld() || !isDoubted(s.At.Cluster) || l.tables.Topology().SharesSessions(s.At, at) {
+		if s.At.Cluster == 0 || s.IsWithheld() || !doubted || l.tables.Topology().SharesSessions(s.At, at) {
 			continue
 		}
 		l.writer.enqueue(fsm.SessionChange{Owner: owner, At: at, Connect: true, Clean: s.Clean}, nil)

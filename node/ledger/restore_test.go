@@ -109,3 +109,25 @@ func TestSettingOfAnotherClusterSwitchesNoSession(t *testing.T) {
 		}
 	})
 }
+
+// The new broker lacks the subscriptions until the carry says otherwise, so it would drop messages.
+func TestRestoreSwitchesNoSessionInTheMiddleOfItsCarry(t *testing.T) {
+	for _, givesUp := range []bool{false, true} {
+		simulate(t, func(w *world) {
+			w.Write(&fsm.RaiseFeatures{Level: fsm.LatestFeatures})
+			go w.FollowRestores(w.t.Context(), maps.All(map[fsm.SessionOwner]fsm.Place{pump: east}))
+			w.settle()
+			w.arriving.Store(true)
+			w.RestoreItself()
+			if s := w.settle(); s.At != west {
+				w.t.Fatalf("messages go to %v, which has not got the session", s.At)
+			}
+			// The carry's own switch does nothing if the backup names a third place.
+			w.gone.Store(givesUp)
+			w.arriving.Store(false)
+			if s := w.settle(); (s.At == west) != givesUp {
+				w.t.Fatalf("messages go to %v; the device has given up: %t", s.At, givesUp)
+			}
+		})
+	}
+}

@@ -41,6 +41,7 @@ type world struct {
 	fence        *Fence
 	cutOff, gone atomic.Bool // the other gateway does not answer; the device has left
 	recording    atomic.Bool // bindings wait to be written
+	arriving     atomic.Bool // a carry has yet to switch
 	calls        atomic.Int32
 	listed       *driver.Subscribed
 	dropsUntil   time.Time // the brokers acknowledge the writes of a copy without storing them
@@ -76,6 +77,7 @@ func newWorld(t *testing.T) *world {
 		Tables: w.Tables.Tables, Peer: w, Retained: w, Lister: func(*fsm.Cluster) driver.SubscriptionLister { return w },
 		Recording: func(time.Time) bool { return w.recording.Load() },
 		Connected: func(fsm.DeviceKey, fsm.Place) bool { return !w.gone.Load() },
+		Arriving:  func(fsm.SessionOwner, fsm.Place) bool { return w.arriving.Load() },
 		Logger:    slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
 	})
 	return w

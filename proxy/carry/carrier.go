@@ -47,6 +47,7 @@ type Carrier struct {
 	strikes  strikes
 	places   places
 	hurried  atomic.Pointer[time.Time] // see Hurry
+	arriving sync.Map                  // arrivalKey → *transfer that has not recorded its arrival yet
 	running  atomic.Int64
 	messages atomic.Uint64
 
@@ -96,6 +97,19 @@ func (c *Carrier) Hurry() { c.hurried.Store(new(time.Now())) }
 func IsCarrying(target *event.Conn) bool {
 	l, ok := target.Lower().(*layer)
 	return ok && !l.t.finished
+}
+
+// arrivalKey is a device at its target.
+type arrivalKey struct {
+	owner fsm.SessionOwner
+	at    fsm.Place
+}
+
+// IsArriving reports whether a transfer to a place has yet to record the device's arrival. Until then the broker may
+// lack the subscriptions, so nothing else must switch the session there. Any goroutine may call it.
+func (c *Carrier) IsArriving(owner fsm.SessionOwner, at fsm.Place) bool {
+	_, found := c.arriving.Load(arrivalKey{owner, at})
+	return found
 }
 
 // Running returns the number of transfers in progress.

@@ -50,6 +50,12 @@ func (t *transfer) announce() {
 	t.arrived.Subscribe = t.restore.granted
 	t.notes.record(t.arrived)
 	t.notes.admit = t.compareChange
+	t.endArrival()
+}
+
+// endArrival ends [Carrier.IsArriving], unless a later connection of the device is arriving too.
+func (t *transfer) endArrival() {
+	t.carrier.arriving.CompareAndDelete(arrivalKey{t.arrival.Owner, t.arrival.At}, t)
 }
 
 // isSwitchDue allows a retry only for the confirmation. A connection that the device has silently left must not take

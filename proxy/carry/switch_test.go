@@ -32,6 +32,22 @@ func TestRestoreVoidsTheProof(t *testing.T) {
 	w.expectOutcome("west", fsm.CarryDone)
 }
 
+func TestDeviceIsArrivingUntilTheTargetHasItsSubscriptions(t *testing.T) {
+	for _, breaks := range []bool{false, true} {
+		w := newWorld(t, mqtt.V5, 1)
+		_, east := w.arrive("east", false)
+		if !w.carrier.IsArriving(pump, w.place("east")) {
+			t.Fatal("a restore would switch the session before the old broker has answered")
+		}
+		if w.resume("west").send(w.connack(true, 0)); breaks {
+			east.close()
+		} else {
+			east.grant(1)
+		}
+		await.True(t, "the end of the arrival", func() bool { return !w.carrier.IsArriving(pump, w.place("east")) })
+	}
+}
+
 // An earlier connection found the broker down, so a gateway may still keep a group message for it.
 func TestBrokerThatWasDownGetsTimeForTheSwitch(t *testing.T) {
 	w := newWorld(t, mqtt.V5, 1)

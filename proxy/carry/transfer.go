@@ -57,6 +57,7 @@ type transfer struct {
 func (t *transfer) start(target *event.Conn, connack, rest []byte, from []fsm.Place, stored fsm.StoredSession) {
 	c := t.carrier
 	c.running.Add(1)
+	c.arriving.Store(arrivalKey{t.arrival.Owner, t.arrival.At}, t)
 	t.ctx, t.cancel = context.WithCancel(c.ctx)
 	t.loop, t.timer.Fire, t.notes.admit = target.Loop(), t.advance, t.admitChange
 	t.started, t.index = t.loop.Now(), c.tables.Index()
@@ -187,6 +188,7 @@ func (t *transfer) finish() {
 	t.arrival.Connect, t.connect = nil, mqtt.Connect{Version: t.connect.Version}
 	t.loop.Disarm(&t.timer)
 	t.cancel()
+	t.endArrival()
 	t.carrier.running.Add(-1)
 	t.layer.conn.Wake()
 }
