@@ -16,12 +16,19 @@ const maxAnswers = 10_000
 type Cache struct {
 	mu      sync.Mutex // guards the rest, and the expiry of each answer
 	answers map[question]*answer
+	strikes map[question]strikes
 	swept   time.Time
 }
 
 type question struct {
 	about    string
 	from, to fsm.Place
+}
+
+// strikes counts the failures of a question in a row.
+type strikes struct {
+	count int
+	last  time.Time
 }
 
 type answer struct {
@@ -73,9 +80,37 @@ func (c *Cache) reserve(q question) (a *answer, isNew bool) {
 	if time.Since(c.swept) > sharedTime {
 		c.swept = time.Now()
 		maps.DeleteFunc(c.answers, func(_ question, a *answer) bool { return a.hasExpired() })
+		maps.DeleteFunc(c.strikes, func(_ question, s strikes) bool { return time.Since(s.last) > overflowTime })
 	}
 	if len(c.answers) < maxAnswers {
 		c.answers[q] = a
 	}
 	return a, true
+}
+
+// addStrike counts a failure, and returns how many there were in a row. Failures within sharedTime count as one,
+// because a single outage fails many copies.
+func (c *Cache) addStrike(q question) int {
+	if c == nil {
+		return 1
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.strikes == nil {
+		c.strikes = map[question]strikes{}
+	}
+	s, known := c.strikes[q]
+	if time.Since(s.last) >= sharedTime && (known || len(c.strikes) < maxAnswers) {
+		s = strikes{s.count + 1, time.Now()}
+		c.strikes[q] = s
+	}
+	return s.count
+}
+
+func (c *Cache) clearStrikes(q question) {
+	if c != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		delete(c.strikes, q)
+	}
 }

@@ -234,7 +234,7 @@ func (c *connection) publishAll(call *call) error {
 		if p.QoS > 0 {
 			p.ID = c.expectAck(func(ack packet.Ack) {
 				if ack.Code() >= 0x80 {
-					call.err = fmt.Errorf("the broker refuses %.200q with code %#x", m.Topic, ack.Code())
+					call.err = fmt.Errorf("%w %.200q with code %#x", errRefused, m.Topic, ack.Code())
 				}
 			})
 		}

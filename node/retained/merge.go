@@ -62,12 +62,19 @@ func (r *run) mergeSources(ctx context.Context) error {
 	if len(r.record.Topics) > 0 || r.target.stored.Payload != "" || failure != nil || r.deferred {
 		r.storeRecord(ctx)
 	}
-	for _, h := range sources {
-		r.copyShared(ctx, h.place)
-	}
 	if failure != nil {
 		r.asked = r.Sources[len(sources)]
-	} else if r.deferred {
+	}
+	for i, h := range sources {
+		if err := r.copyShared(ctx, h.place); err != nil {
+			r.sources = r.sources[:min(len(r.sources), i)]
+			if failure == nil && !r.deferred { // a deferred copy runs again anyway
+				r.asked, failure = h.place, err
+			}
+			break
+		}
+	}
+	if failure == nil && r.deferred {
 		return ErrDeferred
 	}
 	return failure

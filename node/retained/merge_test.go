@@ -2,8 +2,11 @@ package retained
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -266,4 +269,78 @@ func TestSharedTopicFollowsWhileOneBrokerChangesIt(t *testing.T) {
 			move(east, north, fsm.RetainedConflict, "5")
 		})
 	}
+}
+
+// failing answers the requests for a topic prefix with an error.
+type failing struct {
+	*Store
+	prefix string
+	err    error
+}
+
+func (f failing) Exchange(ctx context.Context, at fsm.Place, r Request) (Listing, error) {
+	if slices.ContainsFunc(r.Filters, func(filter string) bool { return strings.HasPrefix(filter, f.prefix) }) {
+		return Listing{}, f.err
+	}
+	return f.Store.Exchange(ctx, at, r)
+}
+
+// The broker falls silent after the device's own values were copied.
+func TestSharedCopyWithoutAnAnswerIsRepeated(t *testing.T) {
+	for _, tc := range []struct {
+		filter, prefix string
+		err            error
+	}{
+		{"garden/config", "garden/", context.DeadlineExceeded},
+		{"garden/config", "garden/", context.Canceled}, // the device that asked first has left
+		{"garden/#", "garden/", os.ErrDeadlineExceeded},
+		{"garden/#", "garden/", io.EOF},
+		{"garden/#", testLevel, os.ErrDeadlineExceeded}, // the test of the access rules
+	} {
+		simulate(t, quirks{}, func(w *world) {
+			w.brokers[west].values["garden/config"] = "1"
+			cache := &Cache{}
+			r := w.copySubscribed(cache, failing{w.store, tc.prefix, tc.err}, "pump", tc.filter)
+			if r.Outcome != fsm.RetainedFailed || !errors.Is(r.Err, tc.err) || r.Failed != placeOf(west) {
+				w.t.Errorf("%v: %+v", tc, r)
+			}
+			r = w.copySubscribed(cache, w.store, "pump", tc.filter)
+			if r.Outcome != fsm.RetainedCopied || len(w.brokers[east].listValues("garden/")) != 1 {
+				w.t.Errorf("%v: the repetition has %+v", tc, r)
+			}
+		})
+	}
+}
+
+// A full queue drops the end marker, and some brokers close the connection instead of refusing a topic.
+func TestSharedFilterThatKeepsFailingStaysBehind(t *testing.T) {
+	for _, tc := range []struct {
+		filter string
+		err    error
+		want   fsm.RetainedOutcome
+	}{
+		{"garden/#", os.ErrDeadlineExceeded, fsm.RetainedConflict},
+		{"garden/config", io.EOF, fsm.RetainedConflict},
+		{"garden/config", os.ErrDeadlineExceeded, fsm.RetainedFailed},
+	} {
+		simulate(t, quirks{}, func(w *world) {
+			cache, r := &Cache{}, Report{}
+			for range 3 {
+				time.Sleep(5 * time.Second)
+				r = w.copySubscribed(cache, failing{w.store, "garden/", tc.err}, "pump", tc.filter)
+			}
+			if r.Outcome != tc.want {
+				w.t.Errorf("%v: %+v", tc, r)
+			}
+		})
+	}
+}
+
+func TestRefusedSharedTopicIsAConflict(t *testing.T) {
+	simulate(t, quirks{refused: "garden/"}, func(w *world) {
+		w.brokers[west].values["garden/config"] = "1"
+		if r := w.copySubscribed(&Cache{}, w.store, "pump", "garden/config"); r.Outcome != fsm.RetainedConflict {
+			w.t.Errorf("%+v", r)
+		}
+	})
 }

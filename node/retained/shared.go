@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"os"
 	"slices"
@@ -18,11 +19,12 @@ import (
 const (
 	sharedTime   = time.Second      // for which the copy of a shared filter counts for all devices
 	overflowTime = 10 * time.Minute // after which a wildcard that matched too much is tried again
+	maxStrikes   = 3                // failed copies of a filter in a row, after which the filter counts as the cause
 )
 
 // copyShared copies the retained messages that the device subscribes to outside its own topics. It notes what stays
-// behind as conflicts.
-func (r *run) copyShared(ctx context.Context, from fsm.Place) {
+// behind as conflicts. An error means that a broker did not answer, so the copy must be repeated.
+func (r *run) copyShared(ctx context.Context, from fsm.Place) (failure error) {
 	stayed, errs := make([][]string, len(r.subscribed)), make([]error, len(r.subscribed))
 	var copying sync.WaitGroup
 	for i, filter := range r.subscribed {
@@ -39,27 +41,50 @@ func (r *run) copyShared(ctx context.Context, from fsm.Place) {
 		if errors.Is(errs[i], errNotStored) {
 			r.dropped = true
 		}
-		if errs[i] != nil {
+		if isAnswer(errs[i]) {
 			r.stayed = append(r.stayed, filter)
+		} else if errs[i] != nil {
+			failure = fmt.Errorf("copy %.200q: %w", filter, errs[i])
 		}
 		r.stayed = append(r.stayed, stayed[i]...)
 	}
+	return failure
 }
 
 // copyFilterOnce is copyFilter, unless the copy of another device has just done that.
 func (r *run) copyFilterOnce(ctx context.Context, from fsm.Place, filter string) (stayed []string, _ error) {
-	return r.Cache.ask(ctx, question{filter, from, r.To}, func() ([]string, time.Duration, error) {
+	q := question{filter, from, r.To}
+	return r.Cache.ask(ctx, q, func() ([]string, time.Duration, error) {
 		stayed, err := r.copyFilter(ctx, from, filter)
-		if hasWildcard(filter) && isOverflow(err) {
+		switch {
+		case hasWildcard(filter) && errors.Is(err, errTooLarge):
 			return []string{filter}, overflowTime, nil
+		case err == nil, isAnswer(err):
+			r.Cache.clearStrikes(q)
+		case !mayBeCause(filter, err) || r.Cache.addStrike(q) < maxStrikes:
+		case isTimeout(err):
+			return []string{filter}, overflowTime, nil
+		default:
+			return []string{filter}, sharedTime, nil
 		}
 		return stayed, sharedTime, err
 	})
 }
 
-// isOverflow reports whether a listing may have matched too much. A full queue drops the end marker too.
-func isOverflow(err error) bool {
-	return errors.Is(err, errTooLarge) || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded)
+// isAnswer reports whether an error says what a broker has done with a request.
+func isAnswer(err error) bool {
+	return errors.Is(err, errTooLarge) || errors.Is(err, errNotStored) || errors.Is(err, errRefused)
+}
+
+// mayBeCause reports whether a filter can explain an error of brokers that have just listed the device's own topics.
+// A wildcard can fill the broker's queue, which then drops the end marker. Some brokers close the connection instead
+// of refusing a topic.
+func mayBeCause(filter string, err error) bool {
+	return !errors.Is(err, context.Canceled) && (hasWildcard(filter) || !isTimeout(err))
+}
+
+func isTimeout(err error) bool {
+	return errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded)
 }
 
 // spansDevices reports whether a wildcard may stand for the keys of devices. Listing it would fetch the values and the
@@ -138,12 +163,19 @@ func (r *run) copyFilter(ctx context.Context, from fsm.Place, filter string) (st
 		return nil, err
 	}
 	source, target := &both[0], &both[1]
-	believes := func(v *sharedValues) bool {
-		return !slices.Contains(v.Unlisted, filter) && r.readsAnyTopic(ctx, v.place)
+	var needed []*sharedValues // the listings in which a missing value must mean something
+	if _, named := source.Messages[filter]; !named {
+		needed = append(needed, source)
 	}
-	_, named := source.Messages[filter]
-	if !named && !believes(source) || len(topics) > 0 && !believes(target) {
-		return []string{filter}, nil
+	if len(topics) > 0 {
+		needed = append(needed, target)
+	}
+	for _, v := range needed {
+		if believed, err := r.believesListing(ctx, v, filter); err != nil {
+			return nil, err
+		} else if !believed {
+			return []string{filter}, nil
+		}
 	}
 	var values, sourceReceipts, targetReceipts []Message
 	for _, topic := range topics {
@@ -184,11 +216,14 @@ func (r *run) copyFilter(ctx context.Context, from fsm.Place, filter string) (st
 	return stayed, nil
 }
 
-// readsAnyTopic reports whether a listing of shared topics can be believed. A test message below a shared filter would
-// reach devices, so the channel must be allowed to read a topic that nobody uses.
-func (r *run) readsAnyTopic(ctx context.Context, at fsm.Place) bool {
-	hidden, err := r.findHidden(ctx, at, []string{"+/#"})
-	return len(hidden) == 0 && err == nil
+// believesListing reports whether a listing of shared topics can be believed. A test message below a shared filter
+// would reach devices, so the channel must be allowed to read a topic that nobody uses.
+func (r *run) believesListing(ctx context.Context, v *sharedValues, filter string) (bool, error) {
+	if slices.Contains(v.Unlisted, filter) {
+		return false, nil
+	}
+	hidden, err := r.findHidden(ctx, v.place, []string{"+/#"})
+	return len(hidden) == 0, err
 }
 
 func nameReceipt(topic string) string { return ownTopics + "shared/" + hashLevel(topic) }

@@ -29,6 +29,7 @@ const (
 var (
 	errTooLarge  = errors.New("too many retained messages, or too large ones")
 	errNotStored = errors.New("the broker acknowledged a retained message and did not store it")
+	errRefused   = errors.New("the broker refuses")
 	errNoNode    = errors.New("the broker node was removed")
 )
 
