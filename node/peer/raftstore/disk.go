@@ -29,7 +29,7 @@ func (realDisk) Space(dir string) (free, size int64, err error) { return durable
 
 // Health is the state of the disk at one moment.
 type Health struct {
-	Longest time.Duration // age of the oldest read or write that has not ended; 0 if there is none
+	Longest time.Duration // age of the oldest read or write that has not ended, without freezes of this process
 	Slow    bool          // Longest is above Options.SlowAfter, or was a moment ago
 	Hung    bool          // Longest is above Options.HungAfter
 	// WriteErr is why calls of Raft's wait and are repeated, nil if none does. NoSpace says that it is for lack of space.
@@ -53,12 +53,29 @@ type monitor struct {
 	changed chan struct{} // gets a value when a call begins or ends to wait
 
 	mu          sync.Mutex
-	running     map[*time.Time]struct{} // start times of the operations that have not ended
+	running     map[*operation]struct{} // those that have not ended
 	slowUntil   time.Time               // until when a slow operation that has ended still counts
 	waiting     map[*waitingCall]struct{}
 	snapshotErr error
 	leastFree   int64 // the least free space that was measured since snapshotErr was set
 	space       space
+}
+
+// stepsPerLimit is in how many steps an operation ages until it counts as slow.
+const stepsPerLimit = 10
+
+// operation is a read or write in progress. Its age grows in steps of a timer, because the clock goes on while the
+// process is frozen (SIGSTOP, a paused virtual machine), and that time says nothing about the disk. monitor.mu guards it.
+type operation struct {
+	step    time.Duration
+	timer   *time.Timer
+	stepped time.Time     // when the timer fired last
+	age     time.Duration // at that time
+}
+
+// measureAge counts a freeze of any length as two steps.
+func (op *operation) measureAge(now time.Time) time.Duration {
+	return op.age + min(now.Sub(op.stepped), 2*op.step)
 }
 
 // space is the free space as last measured.
@@ -76,7 +93,7 @@ type waitingCall struct {
 func newMonitor(dir string, o *Options) *monitor {
 	return &monitor{
 		dir: dir, disk: o.Disk, options: o, changed: make(chan struct{}, 1),
-		running: map[*time.Time]struct{}{}, waiting: map[*waitingCall]struct{}{},
+		running: map[*operation]struct{}{}, waiting: map[*waitingCall]struct{}{},
 	}
 }
 
@@ -108,19 +125,33 @@ func (m *monitor) read(f func() error) error {
 // watch runs an operation that may hang, in view of health.
 func (m *monitor) watch(f func() error) (took time.Duration, err error) {
 	start := time.Now()
+	op := &operation{step: min(m.options.SlowAfter, m.options.HungAfter) / stepsPerLimit, stepped: start}
 	m.mu.Lock()
-	m.running[&start] = struct{}{}
+	m.running[op] = struct{}{}
+	op.timer = time.AfterFunc(op.step, func() { m.countStep(op) })
 	m.mu.Unlock()
 	defer func() {
 		took = time.Since(start)
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		delete(m.running, &start)
-		if took > m.options.SlowAfter {
+		op.timer.Stop()
+		delete(m.running, op)
+		if op.measureAge(time.Now()) > m.options.SlowAfter {
 			m.slowUntil = time.Now().Add(m.options.SlowAfter) // or nobody would see an operation that ends between two looks
 		}
 	}()
 	return 0, f()
+}
+
+// countStep adds the time since the last step to the age of an operation.
+func (m *monitor) countStep(op *operation) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if _, running := m.running[op]; running {
+		now := time.Now()
+		op.age, op.stepped = op.measureAge(now), now
+		op.timer.Reset(op.step)
+	}
 }
 
 // wait registers a call that waits because of err, until done.
@@ -176,8 +207,8 @@ func (m *monitor) health() Health {
 	defer m.mu.Unlock()
 	h := Health{SnapshotErr: m.snapshotErr, Free: m.space.free, Size: m.space.size, Low: m.space.low, Tight: m.space.tight}
 	now := time.Now()
-	for start := range m.running {
-		h.Longest = max(h.Longest, now.Sub(*start))
+	for op := range m.running {
+		h.Longest = max(h.Longest, op.measureAge(now))
 	}
 	h.Slow = h.Longest > m.options.SlowAfter || now.Before(m.slowUntil)
 	h.Hung = h.Longest > m.options.HungAfter
