@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"path/filepath"
+	"runtime/pprof"
 	"strings"
 	"testing"
 	"time"
@@ -63,6 +64,21 @@ func closeNode(t *testing.T, n *Node) {
 			t.Errorf("close: %v", err)
 		}
 	}
+}
+
+// Without this watch, a gateway that wakes from a freeze publishes to brokers that devices have left.
+func TestNodeWatchesForFreezes(t *testing.T) {
+	defer leavesNothing(t)()
+	n := newNode(t, testConfig(t))
+	if err := n.Open(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	defer closeNode(t, n)
+	await.True(t, "a goroutine in WatchStalls", func() bool {
+		var stacks strings.Builder
+		_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1) // a Builder does not fail
+		return strings.Contains(stacks.String(), "ledger.(*Fence).WatchStalls")
+	})
 }
 
 // TestPortTaken takes each port in turn: Open names the part, and Close leaves nothing running.
