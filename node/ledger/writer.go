@@ -107,7 +107,26 @@ func (w *writer) queueAndUnlock(notes ...*note) {
 
 func (w *writer) finish(n *note, result string, err error) {
 	w.metrics.notes.WithLabelValues(result).Inc()
+	if err == nil && len(n.Subscribe) > 0 {
+		w.noteIgnoredFilters(&n.SessionChange)
+	}
 	w.releaseNote(n, err)
+}
+
+// noteIgnoredFilters follows a finished change. The tables ignore its filters if another connection has taken the
+// session elsewhere. The device still relies on them, so a later carry must not claim that it knows all.
+func (w *writer) noteIgnoredFilters(c *fsm.SessionChange) {
+	s := w.o.Tables.StoredSession(c.Owner.Key, c.Owner.Tenant)
+	if s.At.Cluster == 0 || s.IsWithheld() || w.o.Tables.Topology().SharesSessions(s.At, c.At) {
+		return
+	}
+	noted, complete := w.o.Tables.Subscriptions(c.Owner)
+	isMissing := func(sub fsm.Subscription) bool {
+		return !slices.ContainsFunc(noted, func(n fsm.Subscription) bool { return n.Filter == sub.Filter })
+	}
+	if complete && slices.ContainsFunc(c.Subscribe, isMissing) {
+		w.enqueue(fsm.SessionChange{Owner: c.Owner, At: s.At, Incomplete: true}, nil)
+	}
 }
 
 func (w *writer) releaseNote(n *note, err error) {

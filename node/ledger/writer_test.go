@@ -66,3 +66,20 @@ func TestNotesOutlastALateBinding(t *testing.T) {
 		}
 	})
 }
+
+// The device gave up a connection at east, whose switch overtook the arrival of its next one at west.
+func TestSubscriptionOfAnOvertakenConnectionIsNotForgotten(t *testing.T) {
+	known := []fsm.Subscription{{Filter: prefix + "commands"}}
+	for filter, wantComplete := range map[string]bool{known[0].Filter: true, prefix + "config": false} {
+		simulate(t, func(w *world) {
+			w.Write(&fsm.RaiseFeatures{Level: fsm.LatestFeatures})
+			w.Note(fsm.SessionChange{Owner: pump, At: east, From: west, Connect: true, Reset: true, Subscribe: known}, nil)
+			w.Note(fsm.SessionChange{Owner: pump, At: west, From: west, Connect: true}, nil)
+			w.Note(fsm.SessionChange{Owner: pump, At: west, Subscribe: []fsm.Subscription{{Filter: filter}}}, nil)
+			s := w.settle()
+			if list, complete := w.Subscriptions(pump); s.At != east || complete != wantComplete {
+				w.t.Errorf("after a SUBSCRIBE to %s, the session at %v has %v; complete: %t", filter, s.At, list, complete)
+			}
+		})
+	}
+}
