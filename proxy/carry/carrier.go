@@ -187,10 +187,13 @@ func (c *Carrier) Attach(a Arrival, pair *relay.Pair, answer []byte) []byte {
 }
 
 // isLeftOver reports whether the device has had a later session than the one at a place. A carry may even have created
-// that one, without subscriptions, when it asked for it.
+// that one, without subscriptions, when it asked for it. A gateway with outdated tables asks even after the deletion.
 func isLeftOver(topo *fsm.Topology, stored *fsm.StoredSession, at fsm.Place) bool {
-	waitsHere := func(l fsm.LeftPlace) bool { return l.Outcome.Waiting() && topo.SharesSessions(l.Place, at) }
-	return !topo.SharesSessions(stored.At, at) && slices.ContainsFunc(stored.Left, waitsHere)
+	wasLeft := func(l fsm.LeftPlace) bool {
+		isUntouched := l.Outcome == fsm.CarryAbandoned || l.Outcome == fsm.CarryEnhancedAuth // no carry asks for these
+		return !isUntouched && topo.SharesSessions(l.Place, at)
+	}
+	return !topo.SharesSessions(stored.At, at) && slices.ContainsFunc(stored.Left, wasLeft)
 }
 
 // isPersistent reports whether a session outlasts its connection.

@@ -220,3 +220,19 @@ func TestSessionThatACarryCreatedIsNotPresent(t *testing.T) {
 		device.expect(w.connack(false, 0))
 	})
 }
+
+// A gateway with outdated tables asks for a session that was carried already, and so creates an empty one.
+func TestSessionThatWasCarriedAwayIsNotPresent(t *testing.T) {
+	forVersions(t, 1, func(w *world) {
+		spec := w.tables.Topology().Cluster("east").Spec
+		spec.CarrySessions = false
+		w.tables.Write(&fsm.PutCluster{Name: "east", Spec: spec})
+		w.tables.Assign(pump.Key, "east")
+		w.Note(fsm.SessionChange{
+			Owner: pump, At: w.place("east"), Connect: true, Left: w.place("west"), Outcome: fsm.CarryDone,
+		}, nil)
+
+		device, _ := w.arrive("west", true)
+		device.expect(w.connack(false, 0))
+	})
+}
