@@ -99,6 +99,17 @@ func (h *holding) listVersions(r record, changed stay) map[string]version {
 	return versions
 }
 
+// dateNewValues dates the values that the record lacks to a later stay. The device has returned to this broker without
+// a copy, as it does from a cluster that does not carry sessions. Missing values keep their date, because somebody may
+// have cleaned up while the device was away.
+func (h *holding) dateNewValues(versions map[string]version, during stay) {
+	for topic, v := range versions {
+		if v.Digest != 0 && v != h.record.Topics[topic] {
+			versions[topic] = version{v.Digest, max(v.Stay, during), v.Count}
+		}
+	}
+}
+
 func (h *holding) listTopics() []string { return slices.Sorted(maps.Keys(h.Messages)) }
 
 func (h *holding) listMarkDeletions() (deletions []Message) {

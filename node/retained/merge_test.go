@@ -59,6 +59,22 @@ func TestSecondMoveRemembersAFailedCopy(t *testing.T) {
 	})
 }
 
+// A move out of a cluster that does not carry sessions makes no copy, so the new broker has no record of the arrival.
+func TestValueFromAnUnrecordedStayIsTheLatest(t *testing.T) {
+	simulate(t, quirks{}, func(w *world) {
+		w.setValues(east, values{"config": "1", "state": "1"})
+		w.Write(&fsm.NoteSessions{Changes: []fsm.SessionChange{{Owner: pump, At: placeOf(east), Connect: true}}})
+		w.finishCopy(east, west, 0)
+		w.setValues(west, values{"state": "2"})
+		time.Sleep(time.Second)
+		w.Write(&fsm.RemoveDevices{Keys: []fsm.DeviceKey{pump.Key}}) // the tables forget the session
+		w.Bind(pump.Key, "east", "n")
+		w.setValues(east, values{"state": "3"})
+		w.finishCopy(east, west, 0)
+		w.wantValues(west, values{"config": "1", "state": "3"})
+	})
+}
+
 // A device wanders between three brokers, of which one is often down. One broker with the same publishes is the judge.
 func TestRandomMovesEndWithTheValuesOfOneBroker(t *testing.T) {
 	for seed := range uint64(50) {
