@@ -99,6 +99,17 @@ func (h *holding) listVersions(r record, changed stay) map[string]version {
 	return versions
 }
 
+// followTwins puts each new value after the other broker's version of the value that it has replaced. Two gateways that
+// copy at once date the same value differently, and each broker can keep the record of another gateway.
+func (h *holding) followTwins(versions map[string]version, other record) {
+	for topic, v := range versions {
+		old, twin := h.record.Topics[topic], other.Topics[topic]
+		if v.Digest != 0 && v != old && old.Digest == twin.Digest && old.Count == twin.Count {
+			versions[topic] = version{v.Digest, max(v.Stay, twin.Stay), v.Count}
+		}
+	}
+}
+
 // dateNewValues dates the values that the record lacks to a later stay. The device has returned to this broker without
 // a copy, as it does from a cluster that does not carry sessions. Missing values keep their date, because somebody may
 // have cleaned up while the device was away.

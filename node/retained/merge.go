@@ -177,9 +177,12 @@ func (r *run) recordSources(ctx context.Context, sources []*holding) (wait func(
 			}
 		}
 		versions := h.listVersions(h.record, h.record.Stay)
-		// If the tables know the device's stay at the target, a copy followed it, and the source has lost that record.
-		if i == 0 && r.arriving && !r.returning && r.hid != fsm.AllOutdated && h.record.Stay < r.earlier {
-			h.dateNewValues(versions, r.record.Stay-1)
+		if i == 0 && r.arriving && r.hid != fsm.AllOutdated {
+			h.followTwins(versions, r.record)
+			// If the tables know the device's stay at the target, a copy followed it, and the source has lost that record.
+			if !r.returning && h.record.Stay < r.earlier {
+				h.dateNewValues(versions, r.record.Stay-1)
+			}
 		}
 		if maps.Equal(versions, parseRecord(h.stored.Payload).Topics) {
 			continue

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -72,6 +73,26 @@ func TestValueFromAnUnrecordedStayIsTheLatest(t *testing.T) {
 		w.setValues(east, values{"state": "3"})
 		w.finishCopy(east, west, 0)
 		w.wantValues(west, values{"config": "1", "state": "3"})
+	})
+}
+
+// The device gave up its first CONNECT, so two gateways copied at once. Each broker kept the record of another one.
+func TestChangeAfterOverlappingCopiesIsTheLatest(t *testing.T) {
+	simulate(t, quirks{}, func(w *world) {
+		w.setValues(west, values{"config": "1"})
+		w.newCopy("pump", west, east).Run(w.t.Context(), w.store)
+		first := w.brokers[east].listValues(nameRecord(pump.Key))
+		for _, b := range []*fakeBroker{w.brokers[west], w.brokers[east]} {
+			b.change(func() { delete(b.values, nameRecord(pump.Key)) }) // the second copy read before the first wrote
+		}
+		w.brokers[east].change(func() { delete(w.brokers[east].values, "devices/pump/config") })
+		time.Sleep(time.Millisecond)
+		w.finishCopy(west, east, 0)
+		w.brokers[east].change(func() { maps.Copy(w.brokers[east].values, first) })
+
+		w.setValues(east, values{"config": "2"})
+		w.finishCopy(east, west, 0)
+		w.wantValues(west, values{"config": "2"})
 	})
 }
 
