@@ -76,6 +76,25 @@ type ApplicationLeg struct {
 	OwesUnsubscribe []string `cbor:"5,keyasint,omitempty"` // filters that the broker may still have
 	// At is the node that had the session last, where nodes share sessions; 0 if that is not known. Level7.
 	At NodeID `cbor:"6,keyasint,omitempty"`
+	// Leftover says that messages may wait at the broker, although it lacks a filter or the record has none. Level7.
+	Leftover bool `cbor:"7,keyasint,omitempty"`
+}
+
+// HasQueue reports whether the record knows that the broker of one of its legs may have messages for the application.
+func (a *Application) HasQueue(l *ApplicationLeg) bool {
+	return l.Leftover || l.Subscribed && len(a.Filters) > 0
+}
+
+// MayQueue reports whether the broker of a leg may have messages for an application. A leg that came in its absence
+// may be a former one under another name.
+func (t *Topology) MayQueue(a *Application, leg Leg) bool {
+	if l := a.Leg(leg); l != nil {
+		return a.HasQueue(l)
+	}
+	legs := t.LegsOf(a.Clusters)
+	return slices.Contains(legs, leg) && slices.ContainsFunc(a.Legs, func(l ApplicationLeg) bool {
+		return a.HasQueue(&l) && !slices.Contains(legs, l.Leg)
+	})
 }
 
 // NameSessionNode returns "cluster/node" for the At of a leg, if the tables have that node.

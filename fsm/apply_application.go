@@ -27,8 +27,8 @@ func (*PutApplication) Kind() Kind { return KindPutApplication }
 func (*RemoveApplication) Kind() Kind { return KindRemoveApplication }
 
 func (c *PutApplication) features() Features {
-	namesNode := func(l ApplicationLeg) bool { return l.At != 0 }
-	if c.Application.Reordered != 0 || slices.ContainsFunc(c.Application.Legs, namesNode) {
+	isNewer := func(l ApplicationLeg) bool { return l.At != 0 || l.Leftover }
+	if c.Application.Reordered != 0 || slices.ContainsFunc(c.Application.Legs, isNewer) {
 		return Level7
 	}
 	return FeaturesFourth
@@ -189,6 +189,7 @@ func (t *Topology) mergeApplications(running []*Application) {
 		a := old.Clone()
 		a.Version = t.Index
 		for j := range a.Legs {
+			a.Legs[j].Leftover = t.Features >= Level7 && (a.Legs[j].Leftover || i >= len(running) && a.HasQueue(&a.Legs[j]))
 			a.Legs[j].Subscribed = a.Legs[j].Subscribed && i < len(running)
 			if i >= len(running) || t.Features < Level7 {
 				a.Legs[j].At = 0

@@ -5,8 +5,8 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/node/applications"
 	"github.com/turnout-mqtt/turnout/node/internal/assess"
+	"github.com/turnout-mqtt/turnout/node/internal/trial"
 )
 
 // newAssessor connects the assessment of changes to the fleet. The overview of applications is built later.
@@ -14,7 +14,10 @@ func (n *Node) newAssessor() *assess.Assessor {
 	return assess.New(assess.Options{
 		Tables: n.tables, CountSessions: n.fleet.CountSessions, FindConnected: n.findConnected,
 		IsRunning: n.locator.IsRunning, TryChannel: n.tryChannel, ListApplications: n.listAllApplications,
-		PredictRemoval: applications.PredictRemoval,
+		PredictRemoval: n.applications.PredictRemoval,
+		LacksMQTT5: func(ctx context.Context, c *fsm.Cluster) bool {
+			return trial.LacksMQTT5(ctx, c, n.gateway.Brokers().ConnectAs)
+		},
 	})
 }
 

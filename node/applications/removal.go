@@ -70,22 +70,41 @@ func hasChannel(c *fsm.Cluster) bool {
 // isInGroup reports whether an application takes messages from others while it is away. Only that is worth taking over
 // its sessions: it may have gone to the brokers directly, with the same client identifier.
 func isInGroup(record *fsm.Application) bool {
-	return slices.ContainsFunc(record.Filters, func(f fsm.ApplicationFilter) bool { return isShared(f.Filter) })
-}
-
-// ListLegsWithoutChannel returns the legs at which the removal of an absent application cannot unsubscribe.
-func ListLegsWithoutChannel(topo *fsm.Topology, record *fsm.Application) []fsm.Leg {
-	return slices.DeleteFunc(listSubscribedLegs(topo, record), func(leg fsm.Leg) bool {
-		return hasChannel(topo.ClusterByID(leg.Cluster))
+	return slices.ContainsFunc(record.Legs, func(l fsm.ApplicationLeg) bool {
+		return slices.ContainsFunc(listFilters(record, l.Leg), isShared)
 	})
 }
 
-// PredictRemoval returns the finding that the removal of an absent application gets at least, or nil.
-func PredictRemoval(topo *fsm.Topology, record *fsm.Application) *client.Finding {
+// PredictRemoval returns the finding that the removal of an absent application gets at least, or nil. It logs in at each
+// broker under the channel's own client identifier, and leaves the application's sessions alone.
+func (o *Overview) PredictRemoval(ctx context.Context, topo *fsm.Topology, record *fsm.Application) *client.Finding {
+	return tryLegs(ctx, topo, record, listSubscribedLegs(topo, record), o.tryLogin)
+}
+
+// tryLegs calls try for the legs of a group's member side by side, and describes those at which it fails.
+func tryLegs(
+	ctx context.Context, topo *fsm.Topology, record *fsm.Application, legs []fsm.Leg,
+	try func(context.Context, *fsm.Cluster, fsm.Leg, *fsm.Application) error,
+) *client.Finding {
 	if !isInGroup(record) {
-		return describeStayingSessions(topo, record, listSubscribedLegs(topo, record), errNotShared)
+		return describeStayingSessions(topo, record, legs, errNotShared)
 	}
-	return describeStayingSessions(topo, record, ListLegsWithoutChannel(topo, record), errNoChannel)
+	ctx, cancel := context.WithTimeout(ctx, unsubscribeWait)
+	defer cancel()
+	failures := make([]error, len(legs))
+	var running sync.WaitGroup
+	for i, leg := range legs {
+		running.Go(func() { failures[i] = try(ctx, topo.ClusterByID(leg.Cluster), leg, record) })
+	}
+	running.Wait()
+	var staying []fsm.Leg
+	var why error
+	for i, err := range slices.Backward(failures) {
+		if err != nil {
+			staying, why = slices.Insert(staying, 0, legs[i]), err
+		}
+	}
+	return describeStayingSessions(topo, record, staying, why)
 }
 
 // describeStayingSessions returns nil without legs. why is the cause at the first leg.
@@ -120,25 +139,7 @@ func (o *Overview) UnsubscribeRemoved(ctx context.Context, record *fsm.Applicati
 	for _, answer := range unsubscribedCall.Broadcast(ctx, o.Peer, record.ID) {
 		legs = slices.DeleteFunc(legs, func(leg fsm.Leg) bool { return slices.Contains(answer.Reply, leg) })
 	}
-	if !isInGroup(record) {
-		return describeStayingSessions(topo, record, legs, errNotShared)
-	}
-	ctx, cancel := context.WithTimeout(ctx, unsubscribeWait)
-	defer cancel()
-	failures := make([]error, len(legs))
-	var running sync.WaitGroup
-	for i, leg := range legs {
-		running.Go(func() { failures[i] = o.unsubscribeLeg(ctx, topo.ClusterByID(leg.Cluster), leg, record) })
-	}
-	running.Wait()
-	var staying []fsm.Leg
-	var why error
-	for i, err := range slices.Backward(failures) {
-		if err != nil {
-			staying, why = slices.Insert(staying, 0, legs[i]), err
-		}
-	}
-	return describeStayingSessions(topo, record, staying, why)
+	return tryLegs(ctx, topo, record, legs, o.unsubscribeLeg)
 }
 
 // checkAbsent returns an error unless it is known that an application has no record and no connection.

@@ -114,6 +114,12 @@ func TestRemovalUnsubscribesThroughTheChannel(t *testing.T) {
 			r.overview.IsConnectedAt = func(_ context.Context, _ *fsm.Cluster, id string) bool { return id == "billing-1" }
 		}, "", "directly"},
 		"in no group": {func(_ *rig, _ *scriptedBroker, a *fsm.Application) { a.Filters[0].Filter = "up" }, "", "only members"},
+		"has left its group without this broker": {
+			func(_ *rig, _ *scriptedBroker, a *fsm.Application) {
+				a.Filters, a.Legs[0].OwesUnsubscribe[0] = nil, "$share/g/up"
+			},
+			login + " $share/g/up ends=false", "",
+		},
 		"done by its connection": {func(r *rig, _ *scriptedBroker, a *fsm.Application) {
 			r.overview.TakeUnsubscribed = func(context.Context, fsm.ApplicationID) []fsm.Leg { return []fsm.Leg{a.Legs[0].Leg} }
 		}, "", ""},
@@ -139,17 +145,28 @@ func TestRemovalUnsubscribesThroughTheChannel(t *testing.T) {
 func TestRemovalWithoutAChannelIsPredicted(t *testing.T) {
 	b := &scriptedBroker{}
 	r, record := newRemovalRig(t, b)
-	if f := PredictRemoval(r.Topology(), record); f != nil {
-		t.Errorf("with a channel: %+v", f)
-	}
 	for _, channel := range [][2]string{{fsm.ChannelMQTT, "mqtt://one-of-three:1883"}, {"", ""}} {
 		r.EditSpec(func(s *fsm.ClusterSpec) { s.Channel.Kind, s.Channel.URL = channel[0], channel[1] })
-		predicted, f := PredictRemoval(r.Topology(), record), r.overview.UnsubscribeRemoved(t.Context(), record)
+		predicted, f := r.overview.PredictRemoval(t.Context(), r.Topology(), record), r.overview.UnsubscribeRemoved(t.Context(), record)
 		if f == nil || !reflect.DeepEqual(f, predicted) || len(b.got) > 0 {
 			t.Fatalf("%v: predicted %+v, got %+v and the packets %q", channel, predicted, f, b.got)
 		}
 		if f.Count != 1 || f.Examples[0] != "west/w1" || f.Severity != client.SeverityLoss {
 			t.Errorf("%v: %+v", channel, f)
 		}
+	}
+}
+
+func TestPredictionTriesTheChannel(t *testing.T) {
+	for _, refusal := range []byte{0, 5} {
+		synctest.Test(t, func(t *testing.T) {
+			b := &scriptedBroker{refusal: refusal}
+			r, record := newRemovalRig(t, b)
+			f := r.overview.PredictRemoval(t.Context(), r.Topology(), record)
+			synctest.Wait()
+			if (f != nil) != (refusal != 0) || b.got[0] != "channel as  clean=true expiry=0" {
+				t.Errorf("code %d: finding %+v, packets %q", refusal, f, b.got)
+			}
+		})
 	}
 }

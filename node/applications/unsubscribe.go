@@ -51,6 +51,26 @@ func (o *Overview) unsubscribeLeg(ctx context.Context, c *fsm.Cluster, leg fsm.L
 	return s.unsubscribe(listFilters(record, leg))
 }
 
+// tryLogin logs in at a leg with the credential of the cluster's channel.
+func (o *Overview) tryLogin(ctx context.Context, c *fsm.Cluster, leg fsm.Leg, record *fsm.Application) error {
+	if !hasChannel(c) || o.DialChannel == nil {
+		return errNoChannel
+	}
+	conn, login, err := o.DialChannel(ctx, c, chooseNode(c, leg, record.Leg(leg).At))
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	deadline, _ := ctx.Deadline()
+	_ = conn.SetDeadline(deadline)
+	login.Version, login.CleanStart = mqtt.V311, true
+	s := &resumedSession{conn: conn, in: bufio.NewReader(conn), version: mqtt.V311}
+	if err = s.logIn(login); err == nil {
+		s.close()
+	}
+	return err
+}
+
 // chooseNode prefers a node of the leg that works, and of those the one that had the session last.
 func chooseNode(c *fsm.Cluster, leg fsm.Leg, last fsm.NodeID) (best fsm.Node) {
 	for _, n := range c.Nodes {
@@ -110,7 +130,7 @@ func (s *resumedSession) logIn(login mqtt.Connect) error {
 	case ack.Version != s.version, ack.Code == mqtt.ReturnUnacceptableVersion, ack.Code == mqtt.CodeUnsupportedVersion:
 		return errOldProtocol
 	case !ack.Success():
-		return fmt.Errorf("the broker refuses the channel's credential for this client ID with code 0x%02X", ack.Code)
+		return fmt.Errorf("the broker refuses the channel's credential with code 0x%02X", ack.Code)
 	}
 	s.created = !ack.SessionPresent
 	return nil

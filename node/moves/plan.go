@@ -78,6 +78,11 @@ func (m *Moves) newPlan(ctx context.Context, spec fsm.MoveSpec, keys []string, a
 		switch v := s.judge(&h.Device); {
 		case v != taken:
 			p.leftOut[v]++
+			if evenRing && h.Binding == 0 && h.Pin == 0 { // it follows the new ring by itself
+				if n := s.balance.owner(h.Key); n != nil {
+					p.tally.AddMoved(h, fsm.Place{Cluster: h.Cluster, Node: n.ID})
+				}
+			}
 		case ask && p.asked < maxAsked, s.dependsOnSession(&h.Device):
 			sample = append(sample, *h)
 			if sample[len(sample)-1].Key = cloneKey(h.Key); len(sample) == fsm.MaxBatch {

@@ -127,6 +127,15 @@ func (l *leg) mayHoldMessages() bool {
 	return l.session.expiry > 0 && l.link.hasBacklog()
 }
 
+// noteEmptied notices that a broker without filters has delivered its last message. The caller holds the session's lock.
+func (k *link) noteEmptied() {
+	l, p := k.leg, &k.probe
+	if l.collects && len(k.session.subs.filters)+len(l.owesUnsubscribe) == 0 && p.proofsDue == 0 && p.acked == p.received {
+		l.collects = false
+		k.session.noteChange()
+	}
+}
+
 // notify wakes the goroutine that waits on a channel with room for one value.
 func notify(wake chan<- struct{}) {
 	select {

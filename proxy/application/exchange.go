@@ -50,6 +50,7 @@ func (k *link) subscribe(f fsm.ApplicationFilter) *exchange {
 	case strings.ContainsAny(f.Filter, "+#") && isOff(k.offers.WildcardSubAvailable):
 		k.settleExchange(e, packet.CodeWildcardsUnsupported)
 	default:
+		k.leg.collects = true
 		k.sendExchange(e, f)
 	}
 	return e
@@ -96,6 +97,7 @@ func (k *link) settleExchange(e *exchange, code byte) {
 func (k *link) updateSubscribed() {
 	if len(k.requests) == 0 {
 		k.leg.subscribed = len(k.denied) == 0 && (k.shares || !k.session.subs.anyShared)
+		k.noteEmptied()
 		k.session.noteChange()
 	}
 }

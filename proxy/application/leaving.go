@@ -47,6 +47,7 @@ func (k *link) watchPlace(ctx context.Context) {
 		s.mu.Lock()
 		k.hasStalled()
 		k.checked = time.Now()
+		k.noteEmptied()
 		move, retired := s.accepted && k.shouldMove(s.srv.opts.Tables.Topology()), k.leg.retired
 		s.mu.Unlock()
 		switch {

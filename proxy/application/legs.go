@@ -35,6 +35,7 @@ type leg struct {
 	retired bool // the tables no longer have its place, so it ends with its link
 
 	subscribed      bool // the broker's session has all filters, as far as is known
+	collects        bool // the broker has had a filter, and is not known to have delivered all that it brought
 	owesClean       bool // the broker may still have a session from before the clean start
 	owesUnsubscribe map[string]bool
 
@@ -90,7 +91,9 @@ func (s *session) updateLegs(t *fsm.Topology) {
 	layout.FollowLegs(places, maxLegs) // the status names the places that get no slot
 	for _, planned := range layout.Legs {
 		if s.findLeg(planned.Leg) == nil {
-			s.addLeg(planned.Leg, planned.Slot).owesClean = s.connect.CleanStart && !s.accepted
+			l := s.addLeg(planned.Leg, planned.Slot)
+			l.owesClean = s.connect.CleanStart && !s.accepted
+			l.collects = s.resumed && !s.accepted && t.MayQueue(s.record.known, l.place)
 		}
 	}
 	for _, l := range s.legs {

@@ -46,6 +46,7 @@ func (s *session) loadRecord() {
 		}
 		l := s.addLeg(saved.Leg, saved.Slot)
 		l.subscribed, l.owesClean, l.at = saved.Subscribed, saved.OwesCleanStart, saved.At
+		l.collects = stored.HasQueue(&saved)
 		for _, text := range saved.OwesUnsubscribe {
 			l.owesUnsubscribe[text] = true
 		}
@@ -111,7 +112,7 @@ func (s *session) buildRecord() fsm.Application {
 			OwesUnsubscribe: slices.Sorted(maps.Keys(l.owesUnsubscribe)),
 		}
 		if s.srv.opts.Tables.Topology().Features >= fsm.Level7 {
-			saved.At = l.at
+			saved.At, saved.Leftover = l.at, l.collects && !a.HasQueue(&saved)
 		}
 		a.Legs = append(a.Legs, saved)
 	}

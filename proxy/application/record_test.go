@@ -122,3 +122,29 @@ func TestUsersDoNotShareSessions(t *testing.T) {
 		wantEqual(t, "identifier at the broker", string(w.east.link().connect.ClientID), id)
 	})
 }
+
+func TestRecordKnowsWhereMessagesMayWait(t *testing.T) {
+	runWorld(t, func(t *testing.T, w *world) {
+		w.Write(&fsm.RaiseFeatures{Level: fsm.Level7})
+		wantQueue := func(what string, want bool) {
+			t.Helper()
+			pass(3 * time.Second)
+			wantEqual(t, what, w.Topology().MayQueue(w.readRecord(), w.Topology().Cluster("east").Legs()[0]), want)
+		}
+		app := w.connect(0, 0, persistent)
+		wantQueue("without a filter", false)
+		app.subscribe("up", 1)
+		w.east.behave(behaviour{down: true})
+		app.subscribe("more", 1)
+		wantQueue("at a broker that lacks one filter", true)
+		w.east.behave(behaviour{})
+		pass(2 * time.Second)
+		w.east.link().publish(1, "up", "m")
+		id := app.expectMessage("m").ID
+		app.send(packet.Request{Type: mqtt.UNSUBSCRIBE, ID: 2, Filters: []packet.Filter{{Text: "up"}, {Text: "more"}}})
+		app.expect(mqtt.UNSUBACK)
+		wantQueue("after the last UNSUBSCRIBE", true)
+		app.acknowledge(id)
+		wantQueue("after the last PUBACK", false)
+	})
+}

@@ -87,13 +87,7 @@ func (a *application) isInGroup() bool {
 
 // hasQueueAt reports whether messages may wait for the application at a leg. Only a connection can prove that none do.
 func (a *application) hasQueueAt(topo *fsm.Topology, leg fsm.Leg) bool {
-	if !a.subscribes() || a.record.Leg(leg) == nil {
-		return false
-	}
-	if a.live == nil {
-		return a.record.Leg(leg).Subscribed
-	}
-	return a.record.Leg(leg).Subscribed && slices.Contains(a.live.Behind, topo.LegName(leg))
+	return a.record != nil && topo.MayQueue(a.record, leg) && (a.live == nil || slices.Contains(a.live.Behind, topo.LegName(leg)))
 }
 
 const connectOrRemove = `connect the application and let it catch up, or remove it with "turnout application remove"`
@@ -159,11 +153,11 @@ func (t *Tally) reportReplacedBrokers(a *application, replaced []fsm.Leg) {
 // reportForgottenSessionNodes reports an absent application whose session ends with a removed node. A connected one
 // moves to another node by itself.
 func (t *Tally) reportForgottenSessionNodes(a *application) {
-	if !a.subscribes() || a.record.Left == 0 {
+	if a.record == nil || a.record.Left == 0 {
 		return
 	}
 	for _, l := range a.record.Legs {
-		if at := (fsm.Place{Cluster: l.Leg.Cluster, Node: l.At}); l.Subscribed && t.forgetsSessionNode(at) {
+		if at := (fsm.Place{Cluster: l.Leg.Cluster, Node: l.At}); a.record.HasQueue(&l) && t.forgetsSessionNode(at) {
 			t.report.add(t.wordEndingSessions(applicationSession, "application", at), a.asGroup())
 		}
 	}
@@ -303,7 +297,7 @@ func (t *Tally) reportRemovedApplication(ctx context.Context, id fsm.Application
 		}
 		// The removal itself reports what really stays.
 		if predict := t.assessor.o.PredictRemoval; a.id == id && a.live == nil && t.DryRun && predict != nil {
-			if f := predict(t.before.topo, a.record); f != nil {
+			if f := predict(ctx, t.before.topo, a.record); f != nil {
 				t.predicted = append(t.predicted, *f)
 			}
 		}

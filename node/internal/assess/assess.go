@@ -20,8 +20,10 @@ type Options struct {
 	IsRunning func(fsm.GatewayID) bool
 	// TryChannel logs in at a node as its cluster's channel. An error means that nothing was found out.
 	TryChannel func(context.Context, *fsm.Cluster, fsm.Node) (problems []string, err error)
+	// LacksMQTT5 reports whether a node of the cluster has answered, and did not take a CONNECT of MQTT 5.
+	LacksMQTT5 func(context.Context, *fsm.Cluster) bool
 	// PredictRemoval names the brokers at which the removal of an absent application cannot unsubscribe, or returns nil.
-	PredictRemoval func(*fsm.Topology, *fsm.Application) *client.Finding
+	PredictRemoval func(context.Context, *fsm.Topology, *fsm.Application) *client.Finding
 }
 
 // maxScans is how many passes over all device records may run at once. Devices need the processors more.

@@ -44,10 +44,10 @@ func (t *Tally) reportTopology(ctx context.Context, records func(fsm.ClusterID) 
 			channels[c.ID] = fsm.Place{Cluster: c.ID, Node: c.Nodes[0].ID}
 		}
 	}
+	t.reportStandbys(channels)
 	if t.DryRun {
 		t.tryChannels(ctx, channels)
 	}
-	t.reportStandbys()
 	if t.before.topo.Settings.Identity != t.after.topo.Settings.Identity {
 		t.report.add(ofDevices(destinationUnknown, "may get another key, and with it another broker and no session",
 			"import the records under the new keys first"), group{count: tables.Len()})
@@ -75,35 +75,6 @@ func hasNewChannel(old, now *fsm.Cluster) bool {
 		(old == nil || old.Spec.Channel != now.Spec.Channel || now.Spec.CarrySessions && !old.Spec.CarrySessions)
 }
 
-// listNewStandbys returns the clusters of the later topology that get a standby, or another one.
-func (t *Tally) listNewStandbys() (list []*fsm.Cluster) {
-	for _, c := range t.after.topo.Clusters {
-		if old := t.before.topo.ClusterByID(c.ID); c.Spec.Standby != "" && (old == nil || old.Spec.Standby != c.Spec.Standby) {
-			list = append(list, c)
-		}
-	}
-	return list
-}
-
-// reportStandbys says what a switch to a new standby would cost, because nobody is asked when it happens.
-func (t *Tally) reportStandbys() {
-	for _, c := range t.listNewStandbys() {
-		if !c.Spec.CarrySessions {
-			t.report.add(ofDevices(sessionsLeft, fmt.Sprintf("will lose any subscriptions and queued messages each time "+
-				"they go to the standby %s or return", c.Spec.Standby),
-				fmt.Sprintf(`"turnout cluster set %s --carry-sessions" carries them`, c.Name)),
-				group{count: t.assessor.o.Tables.DevicesIn(c.ID)})
-		}
-	}
-	for _, old := range t.before.topo.Clusters {
-		if c := t.after.topo.ClusterByID(old.ID); c != nil && old.OnStandby && c.Spec.Standby != old.Spec.Standby {
-			t.report.add(ofDevices(devicesRefused, fmt.Sprintf("will be sent back from the standby %s, although cluster %s "+
-				"has not recovered", old.Spec.Standby, c.Name), "wait until it has, or move the devices"),
-				group{count: t.assessor.o.Tables.DevicesIn(c.ID)})
-		}
-	}
-}
-
 // reportUnrecorded names the clusters whose devices have no records to count, if the change concerns those devices.
 func (t *Tally) reportUnrecorded() {
 	for _, c := range t.before.topo.Clusters {
@@ -111,13 +82,20 @@ func (t *Tally) reportUnrecorded() {
 			continue
 		}
 		gets := t.before.placesIn(c) || t.before.findRule(c) != nil
-		if t.after.topo.ClusterByID(c.ID) == nil || gets && t.changesPlacement() {
+		if later := t.after.topo.ClusterByID(c.ID); later == nil || gets && t.changesPlacement() || changesRing(c, later) {
 			t.report.add(wording{
 				kind: sessionsUnrecorded, before: "devices may lose their sessions in", noun: "cluster",
 				after: "without being counted here, because not all of them have a record", remedy: "ask the broker for its sessions",
 			}, groupOf(string(c.Name)))
 		}
 	}
+}
+
+// changesRing reports whether a device without a binding may get another one of the independent brokers of a cluster.
+func changesRing(old, now *fsm.Cluster) bool {
+	same := func(a, b fsm.Node) bool { return a.ID == b.ID && a.Leaving() == b.Leaving() }
+	return !now.Spec.NodesShare() && len(old.Nodes) > 0 &&
+		(old.Spec.Ring != now.Spec.Ring || !slices.EqualFunc(old.Nodes, now.Nodes, same))
 }
 
 // lacksRecords reports whether a cluster serves devices that it does not record.
@@ -248,9 +226,12 @@ func (t *Tally) concernsRecords() bool {
 	for _, old := range before.Clusters {
 		homeless -= t.assessor.o.Tables.DevicesIn(old.ID)
 		c := after.ClusterByID(old.ID)
-		if c == nil || old.Spec.CarrySessions && (!c.Spec.CarrySessions || old.Spec.Standby != c.Spec.Standby) ||
+		if c == nil || old.Spec.CarrySessions && !c.Spec.CarrySessions || c.Spec.CarrySessions && old.Spec.Standby != c.Spec.Standby ||
 			c.Spec.NotSticky != old.Spec.NotSticky || old.ReachesRetained() && !c.ReachesRetained() {
 			return true
+		}
+		if changesRing(old, c) {
+			return true // imported devices follow the hash ring until they connect
 		}
 		for _, was := range old.Nodes {
 			if n, kept := c.Node(was.ID); !kept || n.Leaving() != was.Leaving() || n.Address != was.Address {

@@ -194,6 +194,9 @@ func (a *Assessor) AssessRestore(ctx context.Context, restored *fsm.Tables, dryR
 func (t *Tally) addAll(ctx context.Context, restored *fsm.Tables) error {
 	changedRules := listChangedRules(t.before.topo, t.after.topo)
 	changed, readdressed := newForecaster(t.after.topo, changedRules), t.listReaddressed()
+	for _, c := range t.listNewStandbys() {
+		t.standbys[c.ID] = &pathCount{}
+	}
 	var later fsm.Holding
 	var moves []*fsm.Move
 	if restored == nil { // a restore cancels them
@@ -213,13 +216,20 @@ func (t *Tally) addAll(ctx context.Context, restored *fsm.Tables) error {
 			})
 		}
 		certain := t.addDevice(h, after, untracked)
+		if t.standbys[h.Cluster] != nil {
+			t.addStandbyUser(h)
+		}
 		for _, m := range moves {
 			if next := t.findNextCluster(m, h); next != 0 {
 				t.addPending(h, next)
 			}
 		}
 		if len(readdressed) > 0 {
-			if g := readdressed[locateSession(t.before.topo, h).Node]; g != nil {
+			at := locateSession(t.before.topo, h)
+			if at.Cluster == 0 && h.Moved.By == 0 { // an imported device may have a session where it is sent
+				at = t.before.findDestination(&h.Device).Place
+			}
+			if g := readdressed[at.Node]; g != nil {
 				g.add(string(h.Key))
 			}
 		}

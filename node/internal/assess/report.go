@@ -29,6 +29,7 @@ var (
 	devicesRefused       = kind{"devices_refused", client.SeverityLoss}
 	devicesStranded      = kind{"devices_stranded", client.SeverityLoss}
 	destinationUnknown   = kind{"destination_unknown", client.SeverityUnknown}
+	protocolLacking      = kind{"protocol_lacking", client.SeverityUnknown}
 	brokerReplaced       = kind{"broker_replaced", client.SeverityUnknown}
 	pinLocksOut          = kind{"pin_locks_out", client.SeverityLoss}
 	pinsLost             = kind{"pins_lost", client.SeverityWarning}

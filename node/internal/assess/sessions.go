@@ -96,7 +96,7 @@ func (t *Tally) reportSessions(ctx context.Context) {
 			}
 		case p.session.Cluster == 0 && p.was.Cluster != 0:
 			from := t.before.topo.ClusterByID(p.was.Cluster)
-			if n.relocates && (from.Spec.CarrySessions || !p.passedOn) || t.losesBroker(from) {
+			if (n.relocates || n.changes && p.to.Cluster != 0) && (from.Spec.CarrySessions || !p.passedOn) || t.losesBroker(from) {
 				t.report.add(wordUnplaced(from), n.devices)
 			}
 		}

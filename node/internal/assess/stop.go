@@ -193,8 +193,8 @@ func (s *stopCheck) reportApplications(list client.ApplicationList) {
 				} else if a.live != nil {
 					session = session || (a.record != nil || a.live.FilterCount > 0) && slices.Contains(a.live.Nodes, string(c.Name)+"/"+string(n.Name))
 				} else if a.hasQueueAt(topo, leg) {
-					at := a.record.Leg(leg).At
-					queue = queue || at == 0 || at == n.ID
+					state := a.record.Leg(leg)
+					queue = queue || state == nil || state.At == 0 || state.At == n.ID
 				}
 			}
 		}

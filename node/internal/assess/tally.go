@@ -23,7 +23,8 @@ type Tally struct {
 	predicted     []client.Finding // worded by the part that will carry the change out
 	paths         map[path]*pathCount
 	abandoned     map[fsm.Place]*abandonedCount
-	arrivals      map[fsm.Leg]bool // legs of the later topology that get devices
+	standbys      map[fsm.ClusterID]*pathCount // the devices of clusters that get a standby
+	arrivals      map[fsm.Leg]bool             // legs of the later topology that get devices
 	filters       map[filterKey]foreignFilters
 	pins          struct{ locked, lost, holding group }
 	opened        []fsm.ClusterName      // that the policy or a rule begins to send new devices to
@@ -59,6 +60,7 @@ type pathCount struct {
 	wasDue     bool // the session had yet to follow an earlier change
 	mayBeLeft  bool // it would stay behind if it followed that change first
 	relocates  bool
+	changes    bool // it goes to another broker than without the change
 	losesTrack bool // it stays where the device goes, but the tables forget that
 	endsLater  bool // it is on a node that the tables forget, and ends when that node stops
 	seesTopics bool // other topics may reach the devices differently
@@ -79,7 +81,7 @@ func (a *Assessor) begin(before, after *routing) *Tally {
 	return &Tally{
 		assessor: a, before: before, after: after, report: report{}, paths: map[path]*pathCount{},
 		abandoned: map[fsm.Place]*abandonedCount{}, arrivals: map[fsm.Leg]bool{}, filters: map[filterKey]foreignFilters{},
-		held: map[fsm.ClusterID]bool{},
+		held: map[fsm.ClusterID]bool{}, standbys: map[fsm.ClusterID]*pathCount{},
 	}
 }
 
@@ -150,7 +152,9 @@ func isDraining(topo *fsm.Topology, p fsm.Place) bool {
 }
 
 func (t *Tally) addPath(h *fsm.Holding, p path) {
-	p.session = locateSession(t.before.topo, h)
+	if p.session = locateSession(t.before.topo, h); t.losesPresumption(h) {
+		p.session = fsm.Place{}
+	}
 	p.passedOn = p.session.Cluster == 0 && h.Moved.By != 0 && h.Moved.Stage != fsm.StageListed
 	for _, left := range h.Session.Left {
 		if left.Outcome.Waiting() {
@@ -175,6 +179,16 @@ func (t *Tally) addPath(h *fsm.Holding, p path) {
 	if n.seesTopics {
 		t.countTopics(h, &p, &n.topics)
 	}
+}
+
+// losesPresumption reports whether an imported device's cluster gets a second broker. Its session is then no longer
+// looked for at the first one.
+func (t *Tally) losesPresumption(h *fsm.Holding) bool {
+	if !h.Session.Presumed || h.Binding != 0 || h.Pin != 0 || h.Noted.Cluster != 0 {
+		return false
+	}
+	c := t.after.topo.ClusterByID(h.Session.At.Cluster)
+	return c != nil && len(c.Nodes) > 1 && !sharesSessions(c)
 }
 
 func (t *Tally) findPath(p *path) *pathCount {
@@ -208,7 +222,7 @@ func (t *Tally) judgePath(p *path) *pathCount {
 	arrives := connected && t.after.isSameBroker(p.to.Place, t.before, p.session)
 	n.relocates = p.was.Cluster != 0 && p.to.Cluster != 0 && (t.nameBefore(p.was.Cluster) != t.nameAfter(p.to.Cluster) ||
 		connected && p.was.Node != p.to.Node && p.session.Node != p.to.Node && (changes || t.isKept(p.was.Place)))
-	if changes {
+	if n.changes = changes; changes {
 		t.noteArrival(p.to.Place)
 	}
 	n.seesTopics = t.seesTopics(p)
@@ -272,6 +286,7 @@ func (t *Tally) Finish(ctx context.Context) *client.Assessment {
 	t.reportPins()
 	t.reportSessions(ctx)
 	t.reportTopics()
+	t.reportProtocols(ctx)
 	t.reportApplications(ctx)
 	return &client.Assessment{Relocations: t.listRelocations(), Findings: append(t.report.listFindings(), t.predicted...)}
 }

@@ -1,6 +1,9 @@
 package assess
 
 import (
+	"context"
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -68,4 +71,82 @@ func TestImportedDeviceCountsUntilAMoveHasTakenIt(t *testing.T) {
 		tally.AddMoved(&h, w.place("west", "w1"))
 		checkAssessment(t, tally.Finish(t.Context()), "1 east>west", want)
 	}
+}
+
+// importMany imports 20 devices that have not connected.
+func (w *world) importMany(cluster fsm.ClusterName) {
+	for i := range 20 {
+		w.Assign(fsm.DeviceKey(fmt.Sprint("i", i)), cluster)
+	}
+}
+
+func TestImportedDevicesCountWithinACluster(t *testing.T) {
+	for name, c := range map[string]struct {
+		cluster fsm.ClusterName
+		change  func(*world) fsm.Command
+		kind    string
+	}{
+		"drain":       {"west", func(*world) fsm.Command { return drain("w1") }, "sessions_unplaced"},
+		"third node":  {"west", func(w *world) fsm.Command { return w.putCluster("west", withNodes("w1", "w2", "w3")) }, "sessions_unplaced"},
+		"second node": {"east", func(w *world) fsm.Command { return w.putCluster("east", withNodes("e1", "e2")) }, "sessions_unplaced"},
+		"address": {"west", func(w *world) fsm.Command {
+			return w.putCluster("west", func(s *fsm.ClusterSpec) { s.Addresses["w2"] = "other:1883" })
+		}, "broker_replaced"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			w.importMany(c.cluster)
+			found := w.assess(c.change(w)).Findings
+			if len(found) != 1 || found[0].Kind != c.kind || found[0].Count < 2 || found[0].Count > 19 {
+				t.Errorf("got %s, want %s for some of the devices", summarize(t, found), c.kind)
+			}
+		})
+	}
+}
+
+func TestQueueOfAnApplicationIsNotForgotten(t *testing.T) {
+	removeEast := func(w *world) fsm.Command { return &fsm.RemoveCluster{Name: "east"} }
+	runChanges(t, []changeCase{
+		{"its node has another name", func(w *world) fsm.Command {
+			w.leaveApplication("*")
+			w.write(w.putCluster("east", withNodes("E1")))
+			return removeEast(w)
+		}, "", "application_queue! 1 billing"},
+		{"it has unsubscribed", func(w *world) fsm.Command {
+			w.leaveApplication("east")
+			w.editApplication(func(a *fsm.Application) { a.Filters, a.Legs[0].Leftover = nil, true })
+			return removeEast(w)
+		}, "", "application_queue! 1 billing"},
+	})
+}
+
+func TestStandbyIsAssessedLikeAMove(t *testing.T) {
+	standby := func(w *world) fsm.Command {
+		return w.putCluster("west", func(s *fsm.ClusterSpec) { s.Standby = "east" })
+	}
+	runChanges(t, []changeCase{
+		{"its channel fails", func(w *world) fsm.Command {
+			w.channel = func(*fsm.Cluster) ([]string, error) { return []string{"refused"}, nil }
+			return standby(w)
+		}, "", "channel_fails 2 east,west"},
+		{"subscriptions are unknown", func(w *world) fsm.Command {
+			w.Bind("old", "west", "w1")
+			return standby(w)
+		}, "", "subscriptions_unknown 1 old"},
+	})
+}
+
+func TestTargetWithoutMQTT5(t *testing.T) {
+	for lacking, want := range map[string]string{"east": "protocol_lacking 1 a", "east west": "", "west": ""} {
+		w := newWorld(t)
+		w.assessor.o.LacksMQTT5 = func(_ context.Context, c *fsm.Cluster) bool { return strings.Contains(lacking, string(c.Name)) }
+		checkAssessment(t, w.assess(assign("a", "east")), "1 west>east", want)
+	}
+}
+
+func TestDevicesWithoutARecordFollowTheRing(t *testing.T) {
+	runChanges(t, []changeCase{{"a node for a full cluster", func(w *world) fsm.Command {
+		w.write(w.putCluster("west", func(s *fsm.ClusterSpec) { s.MaxDevices = 4 }))
+		return w.putCluster("west", withNodes("w1", "w2", "w3"))
+	}, "", "sessions_unrecorded 1 west"}})
 }
