@@ -131,7 +131,7 @@ func restoreAndCompare(t *testing.T, backup []byte, saved *Tables, into *world) 
 			}
 		}
 	}
-	want.keepApplications(onto, got.Index())
+	want.keepApplications(onto, got.Index(), got.Topology().Features)
 	if !reflect.DeepEqual(want, have) {
 		t.Fatalf("restored into %q:\n%s", onto.Settings.ClusterID, cmp.Diff(want, have))
 	}
@@ -187,11 +187,11 @@ func (s *routingState) dropOrders() {
 
 // keepApplications lets running records win. The others are subscribed nowhere, and at no known node.
 // Their queues may still be there.
-func (s *routingState) keepApplications(onto *Topology, index uint64) {
+func (s *routingState) keepApplications(onto *Topology, index uint64, level Features) {
 	s.Applications = slices.DeleteFunc(s.Applications, func(a Application) bool { return onto.Application(a.ID) != nil })
 	for _, a := range s.Applications {
 		for i := range a.Legs {
-			a.Legs[i].Leftover = max(s.Features, onto.Features) >= Level7 && a.Legs[i].Subscribed && len(a.Filters) > 0
+			a.Legs[i].Leftover = level >= Level7 && a.Legs[i].Subscribed && len(a.Filters) > 0
 			a.Legs[i].Subscribed, a.Legs[i].At = false, 0
 		}
 	}

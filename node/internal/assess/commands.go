@@ -187,6 +187,10 @@ func (a *Assessor) AssessRestore(ctx context.Context, restored *fsm.Tables, dryR
 		return nil, err
 	}
 	t.reportTopology(ctx, restored.DevicesIn)
+	if len(t.before.topo.Clusters) == 0 {
+		t.report.add(ofDevices(destinationUnknown, "will lose their sessions if they changed brokers after the backup, "+
+			"which these gateways cannot know", "restore the newest backup"), group{count: restored.Len()})
+	}
 	return t.Finish(ctx), nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/test/harness/tables"
 )
 
 // useEMQX makes west a cluster of EMQX, whose nodes stay as they are.
@@ -149,4 +150,13 @@ func TestDevicesWithoutARecordFollowTheRing(t *testing.T) {
 		w.write(w.putCluster("west", func(s *fsm.ClusterSpec) { s.MaxDevices = 4 }))
 		return w.putCluster("west", withNodes("w1", "w2", "w3"))
 	}, "", "sessions_unrecorded 1 west"}})
+}
+
+func TestNewGatewaysCannotVouchForABackup(t *testing.T) {
+	empty := tables.New(t, fsm.Policy{Kind: fsm.PolicyRefuse})
+	found, err := New(Options{Tables: empty.Tables}).AssessRestore(t.Context(), newWorld(t).Tables.Tables, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	checkAssessment(t, found, "", "destination_unknown 4")
 }
