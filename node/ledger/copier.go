@@ -304,7 +304,7 @@ func (c *copier) attemptCopy(job *copyJob, first bool) (report retained.Report, 
 	began, proven := time.Now(), true
 	if job.HasChannels() {
 		hold := order{Key: job.owner.Key, Hold: rand.Uint64() | 1}
-		defer c.caller.tellAll(order{Key: hold.Key, Hold: hold.Hold, Release: true})
+		defer func() { proven = c.releaseHold(job, hold, began, proven) }()
 		holding, cancel := context.WithTimeout(job.ctx, holdWait)
 		if proven = awaitResult(holding, c.caller.tellAll(hold)) == nil; !proven {
 			job.beginDoubt()
@@ -329,6 +329,16 @@ func (c *copier) attemptCopy(job *copyJob, first bool) (report retained.Report, 
 		proven = c.sendOwedValues(job) == nil && proven
 	}
 	return report, proven
+}
+
+// releaseHold ends a hold. The hold stays proven only if all gateways confirm that within its lease: one that lags may
+// reach the end of the lease before it knows of the switch, and publish at the old place.
+func (c *copier) releaseHold(job *copyJob, hold order, began time.Time, proven bool) bool {
+	hold.Release = true
+	released := c.caller.tellAll(hold)
+	ctx, cancel := context.WithDeadline(job.ctx, began.Add(holdLease))
+	defer cancel()
+	return proven && awaitResult(ctx, released) == nil
 }
 
 func (c *copier) sendOwedValues(job *copyJob) error {

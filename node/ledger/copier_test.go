@@ -292,3 +292,17 @@ func TestDelayedValueIsSentIfItIsStillCurrent(t *testing.T) {
 		})
 	}
 }
+
+// The other gateway confirms the hold, and then lags until its lease has ended.
+func TestValueOfAGatewayThatMissedTheReleaseIsFetched(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.publish(values{"config": "old"})
+		w.Prepare(w.t.Context(), pump, east)
+		w.cutOff.Store(true)
+		w.Note(connectAt(east), nil)
+		time.Sleep(holdLease + time.Second)
+		w.store(west, values{"config": "new"})
+		w.cutOff.Store(false)
+		w.wantRetained(fsm.RetainedCopied, values{"config": "new"})
+	})
+}
