@@ -340,6 +340,8 @@ func (o operator) makePutApplication() Command {
 		l.Subscribed, l.OwesCleanStart, l.OwesUnsubscribe = o.oneIn(2), o.oneIn(2), orZero(o, []string{"old/#"})
 		if topo := o.tables.Topology(); topo.Features >= Level7 && l.Subscribed {
 			l.At = topo.ClusterByID(l.Leg.Cluster).Nodes[0].ID
+		} else if topo.Features >= Level7 {
+			l.Leftover = l.OwesUnsubscribe != nil
 		}
 	}
 	return &PutApplication{Application: a, IfVersion: version}

@@ -191,7 +191,7 @@ func (s *routingState) keepApplications(onto *Topology, index uint64, level Feat
 	s.Applications = slices.DeleteFunc(s.Applications, func(a Application) bool { return onto.Application(a.ID) != nil })
 	for _, a := range s.Applications {
 		for i := range a.Legs {
-			a.Legs[i].Leftover = level >= Level7 && a.Legs[i].Subscribed && len(a.Filters) > 0
+			a.Legs[i].Leftover = level >= Level7 && (a.Legs[i].Leftover || a.Legs[i].Subscribed && len(a.Filters) > 0)
 			a.Legs[i].Subscribed, a.Legs[i].At = false, 0
 		}
 	}
