@@ -67,6 +67,7 @@ func readConnect(in *bufio.Reader, limit int) (mqtt.Connect, error) {
 	return mqtt.ParseConnect(whole, true)
 }
 
+// refuseConnection answers a CONNECT that is not accepted.
 func (srv *Server) refuseConnection(l *Listener, client preface.Client, c *mqtt.Connect, err error) {
 	result, reply := "transport", []byte(nil)
 	if r, ok := errors.AsType[*refusal](err); ok {
@@ -74,11 +75,7 @@ func (srv *Server) refuseConnection(l *Listener, client preface.Client, c *mqtt.
 	} else if malformed, ok := errors.AsType[*mqtt.ParseError](err); ok {
 		result, reply = "malformed", malformed.AppendReply(nil)
 	}
-	srv.metrics.connects.WithLabelValues(l.Name, result).Inc()
-	if srv.logRate.Allow() {
-		srv.opts.Logger.Warn("application refused",
-			"listener", l.Name, "remote", client.Remote, "connect", *c, "reason", result, "error", err)
-	}
+	srv.noteRefusedConnect(l, client, c, result, err)
 	_ = client.SetWriteDeadline(time.Now().Add(lingerTime))
 	_, _ = client.Write(reply)
 }

@@ -164,7 +164,7 @@ func (k *link) skipPublish(h packet.Header) error {
 // the broker's window for good.
 func (k *link) dropOversized(p *packet.Publish, size int, limit string) {
 	k.leg.warning = fmt.Sprintf("dropped a message of %d bytes on %.128q: it exceeds %s", size, p.Topic, limit)
-	k.session.noteRefusal(reasonTooLarge, k.leg.warning)
+	k.session.noteDrop(reasonTooLarge, k.leg.warning)
 	receipt{k, p.ID, p.QoS}.send()
 }
 

@@ -10,6 +10,7 @@
 //	link.go                one connection of a leg
 //	deliver.go             messages to the application
 //	publish.go, batch.go   messages from the application
+//	route.go               which legs get them
 //	subscribe.go           subscriptions on all legs
 //	record.go, claim.go    the replicated part of a session; takeover
 //

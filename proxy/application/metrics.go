@@ -13,6 +13,7 @@ const (
 	reasonFilter        = "bad_filter"
 	reasonTooMany       = "too_many_filters"
 	reasonNotStored     = "not_stored"
+	reasonOverflow      = "overflow"
 )
 
 // metrics is a prometheus.Collector. It reads the gauges from the sessions at each scrape.
@@ -50,7 +51,7 @@ func (m *metrics) addListener(name string) {
 	m.gaps.WithLabelValues(name)
 	for _, reason := range []string{
 		reasonUnknownDevice, reasonOtherTopic, reasonUnlisted, reasonUnavailable, reasonBroker, reasonTooLarge,
-		reasonFilter, reasonTooMany, reasonNotStored,
+		reasonFilter, reasonTooMany, reasonNotStored, reasonOverflow,
 	} {
 		m.refusals.WithLabelValues(name, reason)
 	}

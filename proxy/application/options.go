@@ -61,15 +61,6 @@ type ReplicatedLog interface {
 	Barrier(context.Context) (index uint64, err error)
 }
 
-// Router decides where a message goes.
-type Router interface {
-	// DeviceKey returns at once the device that a topic most likely names, or "" if it matches no device topic.
-	DeviceKey(topic string) fsm.DeviceKey
-	// Route may wait while the place is uncertain. done, unless nil, is called when the message is acknowledged,
-	// refused or about to be routed again.
-	Route(ctx context.Context, topic string, retain bool, among []fsm.ClusterName) (_ []fsm.Leg, done func(), _ error)
-}
-
 // Limits of a gateway, which leave memory and file descriptors to the devices.
 const (
 	maxPending  = 1024 // connections before their CONNECT

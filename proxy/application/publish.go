@@ -1,9 +1,7 @@
 package application
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -114,15 +112,6 @@ func (s *session) serveLane(key fsm.DeviceKey) {
 	delete(s.outbound.lanes, key)
 }
 
-// countSameRoute returns how many of the first messages are sure to have one route.
-func (q *lane) countSameRoute(key fsm.DeviceKey) int {
-	n := slices.IndexFunc(q.messages, func(m *message) bool { return !bytes.Equal(m.Topic, q.messages[0].Topic) })
-	if n < 0 || key == "" {
-		return len(q.messages)
-	}
-	return n
-}
-
 // concludeAttempt finishes those of the first n messages that get no other attempt, and reports whether any does.
 // If the place is unavailable, the overdue messages behind them are refused too. The caller holds s.mu.
 func (s *session) concludeAttempt(q *lane, n int) (again bool) {
@@ -147,8 +136,7 @@ func (s *session) concludeAttempt(q *lane, n int) (again bool) {
 func (s *session) sendMessages(key fsm.DeviceKey, messages []*message) {
 	ctx, cancel := context.WithTimeout(s.legsCtx, max(time.Until(messages[0].deadline), s.srv.timers.hold/10))
 	defer cancel()
-	retain := slices.ContainsFunc(messages, func(m *message) bool { return m.Retain })
-	places, done, err := s.srv.opts.Router.Route(ctx, string(messages[0].Topic), retain, s.listener.Clusters)
+	places, done, err := s.routeMessages(ctx, messages)
 	if done != nil {
 		defer done()
 	}
@@ -167,69 +155,19 @@ func (s *session) sendMessages(key fsm.DeviceKey, messages []*message) {
 		if hopeless && (m.QoS == 0 || s.connect.Version == mqtt.V5) {
 			m.deadline = time.Time{}
 		}
-		if key != "" && m.Retain && len(m.Payload) == 0 && m.attempts == 0 && len(legs) > 0 && legs[0].link != nil {
-			s.deleteRetainedElsewhere(key, m, legs)
-		}
+		s.deleteRetainedElsewhere(key, m, legs)
 		b.addMessage(m, legs)
 	}
 	b.start()
 	s.mu.Unlock()
-	if b.await(); retain {
-		s.noteRetained(key, messages)
-	}
+	b.await()
+	s.noteRetained(key, messages)
 }
 
 // isLongDown reports whether a leg has been without a link for longer than messages are held. The caller holds s.mu.
 func (s *session) isLongDown(place fsm.Leg) bool {
 	l := s.findLeg(place)
 	return l != nil && l.link == nil && time.Since(l.since) > s.srv.timers.hold
-}
-
-func explainRouteError(err error) outcome {
-	switch {
-	case err == nil:
-		return outcome{}
-	case errors.Is(err, fsm.ErrUnknownDevice):
-		return outcome{mqtt.CodeTopicNameInvalid, reasonUnknownDevice, err.Error()}
-	case errors.Is(err, fsm.ErrUnlistedCluster):
-		return outcome{mqtt.CodeNotAuthorized, reasonUnlisted, err.Error()}
-	case errors.Is(err, fsm.ErrOtherTopic):
-		return outcome{mqtt.CodeTopicNameInvalid, reasonOtherTopic, err.Error()}
-	}
-	return makeUnavailable(err.Error())
-}
-
-// selectLegs returns the legs that must acknowledge a message. A broadcast does not wait for a broker whose devices
-// have gone elsewhere. The caller holds s.mu.
-func (s *session) selectLegs(places []fsm.Leg) (legs []*leg, _ outcome) {
-	t := s.srv.opts.Tables.Topology()
-	failure := makeUnavailable("no broker is connected")
-	for _, p := range places {
-		switch l := s.findLeg(p); {
-		case l == nil:
-			return nil, makeUnavailable("broker " + t.LegName(p) + " is not connected")
-		case l.link == nil && isWrittenOff(t, l.place):
-			failure = makeUnavailable(l.name + ": " + l.failure)
-		default:
-			legs = append(legs, l)
-		}
-	}
-	if len(legs) == 0 {
-		return nil, failure
-	}
-	return legs, outcome{}
-}
-
-// deleteRetainedElsewhere removes the values that a device left at its former places. The caller holds s.mu.
-func (s *session) deleteRetainedElsewhere(key fsm.DeviceKey, m *message, except []*leg) {
-	if record, _ := s.srv.opts.Tables.Device(key); record.Others.Shared() {
-		return // a value elsewhere may be that of another tenant
-	}
-	for _, l := range s.legs {
-		if l.link != nil && !slices.Contains(except, l) && !l.link.out.isFull() {
-			l.link.sendUnwatched(packet.Publish{Topic: m.Topic, Retain: true})
-		}
-	}
 }
 
 // finishMessage counts a message and frees its memory. The caller holds s.mu.

@@ -62,7 +62,7 @@ func (l *leg) serves(at fsm.Place) bool {
 // noteRetained reports the retained messages that a device's broker has taken.
 func (s *session) noteRetained(key fsm.DeviceKey, messages []*message) {
 	opts := &s.srv.opts
-	if opts.NoteRetained == nil || key == "" || !opts.Tables.Topology().CarriesSessions() {
+	if opts.NoteRetained == nil || key == "" || !slices.ContainsFunc(messages, isRetained) || !opts.Tables.Topology().CarriesSessions() {
 		return
 	}
 	at := opts.Tables.StoredSession(key, fsm.Tenant{}).At

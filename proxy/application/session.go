@@ -44,17 +44,16 @@ type session struct {
 	running  sync.WaitGroup // legs and lanes
 	gone     chan struct{}  // closed last
 
-	mu          sync.Mutex // guards what follows, and all legs and links
-	changed     sync.Cond  // a leg, a request or the room for packets of the application
-	accepted    bool
-	out         outbox
-	legs        []*leg
-	farewell    packet.Disconnect // for the brokers
-	inbound     deliveries
-	outbound    publishes
-	subs        subscriptions
-	refused     uint64
-	lastRefusal string
+	mu       sync.Mutex // guards what follows, and all legs and links
+	changed  sync.Cond  // a leg, a request or the room for packets of the application
+	accepted bool
+	out      outbox
+	legs     []*leg
+	farewell packet.Disconnect // for the brokers
+	inbound  deliveries
+	outbound publishes
+	subs     subscriptions
+	troubles
 }
 
 func newSession(srv *Server, l *Listener, client preface.Client, c mqtt.Connect) *session {

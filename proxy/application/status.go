@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/application/preface"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
 // Status describes an application that is connected to this gateway.
@@ -40,6 +42,12 @@ type LegStatus struct {
 	Warning    string     // why it may have missed some before
 
 	Unacknowledged bool // the application has yet to acknowledge a message of this broker
+}
+
+// troubles are the messages and filters of a session that did not get through. The session's lock guards them.
+type troubles struct {
+	refused     uint64
+	lastRefusal string
 }
 
 // Statuses describes the connected applications, oldest first.
@@ -117,4 +125,16 @@ func (s *session) noteRefusal(reason, text string) {
 		s.log.Warn("message or filter refused", "reason", reason, "detail", text)
 	}
 	s.lastRefusal = text
+}
+
+// noteDrop makes it visible that a message was acknowledged and will never arrive. The caller holds s.mu.
+func (s *session) noteDrop(reason, text string) { s.noteRefusal(reason, text) }
+
+// noteRefusedConnect makes a refused CONNECT visible. result is the label of its metric.
+func (srv *Server) noteRefusedConnect(l *Listener, client preface.Client, c *mqtt.Connect, result string, err error) {
+	srv.metrics.connects.WithLabelValues(l.Name, result).Inc()
+	if srv.logRate.Allow() {
+		srv.opts.Logger.Warn("application refused",
+			"listener", l.Name, "remote", client.Remote, "connect", *c, "reason", result, "error", err)
+	}
 }
