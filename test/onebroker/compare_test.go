@@ -112,6 +112,9 @@ func TestCompare(t *testing.T) {
 			again := Outage{Step: Step{Do: EmptyBroker, Who: "w1"}, Round: 2, Began: at(2, 4), Ended: at(2, 6)}
 			r.Outages = append(r.Outages, &again)
 		}
+		lateOverload = func(_ *History, r *Record) {
+			r.Outages = append(r.Outages, &Outage{Step: Step{Do: overload}, Round: 1, Began: at(1, 50), AfterSteps: true})
+		}
 		emptiedTwice = []change{finds(meter), fails(EmptyBroker, "w1", 2, heldNothing), emptiedAgain}
 	)
 	const excused = true
@@ -133,6 +136,9 @@ func TestCompare(t *testing.T) {
 		"a refusal after all faults":      {Lost, false, []change{gets(meter, "a", "b"), refuses("probe")}},
 		"QoS 0 in calm times":             {Lost, false, []change{loseB, qos0}},
 		"QoS 0 during a fault":            {Lost, excused, []change{loseB, qos0, fails(KillGateway, "gw-2", 1, holdings{})}},
+		"QoS 0 long before an overload":   {Lost, false, []change{loseB, qos0, lateOverload}},
+		"a will long before an overload":  {FalseWill, false, []change{will, ends(Broken, 1), lateOverload}},
+		"a will after a fault":            {FalseWill, excused, []change{will, ends(Broken, 1), fails(KillGateway, "gw-1", 1, holdings{})}},
 		"a lasting session reconnects":    {Lost, false, []change{loseB, ends(Broken, 1)}},
 		"a clean one does":                {Lost, excused, []change{clean, loseB, ends(Broken, 1)}},
 		"in another round":                {Lost, false, []change{clean, loseB, ends(Broken, 0)}},

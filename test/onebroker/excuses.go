@@ -125,8 +125,15 @@ func (e evidence) hasOutage(meets func(*Outage) bool) bool {
 	return slices.ContainsFunc(e.record.Outages, meets)
 }
 
-func (e evidence) hadFaultIn(first, last int) bool {
-	return e.hasOutage(func(o *Outage) bool { return first <= o.Round && o.Round <= last })
+func (e evidence) hadFaultIn(round int) bool {
+	return e.hasOutage(func(o *Outage) bool { return o.Round == round && !o.AfterSteps })
+}
+
+// mayHaveWill reports whether a client gave a connection up, or lost it after a fault.
+func (e evidence) mayHaveWill(c *Connection) bool {
+	return c.Ending == GaveUp || c.Ending == Broken && e.hasOutage(func(o *Outage) bool {
+		return o.Round >= c.EndRound-1 && o.Began.Before(c.Ended)
+	})
 }
 
 // findConnection returns a client's first connection that meets a condition, or nil.
@@ -146,7 +153,7 @@ func (e evidence) isUnacknowledged() bool {
 		return false
 	case e.sent.Do == PublishQoS0:
 		round := e.sent.Round
-		return e.hadFaultIn(round, round) || e.record.wasInterrupted(e.Client, round) || e.record.wasInterrupted(e.sent.From, round)
+		return e.hadFaultIn(round) || e.record.wasInterrupted(e.Client, round) || e.record.wasInterrupted(e.sent.From, round)
 	}
 	return !e.sent.Answered.IsZero()
 }
@@ -168,8 +175,8 @@ func (e evidence) mayBeRetained() bool {
 }
 
 func (e evidence) sawBreak() bool {
-	if c := e.connection; e.Kind == FalseWill {
-		return c.Ending == GaveUp || c.Ending == Broken && e.hadFaultIn(c.EndRound-1, c.EndRound)
+	if e.Kind == FalseWill {
+		return e.mayHaveWill(e.connection)
 	}
 	if e.Kind != Lost || e.client.Session == Lasting {
 		return false

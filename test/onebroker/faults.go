@@ -55,21 +55,6 @@ func (o *operator) playFault(ctx context.Context, step Step) (err error) {
 	return err
 }
 
-// overload is a fault that no history asks for.
-const overload Action = "overload"
-
-// watchMachine notes a fault whenever the machine is so loaded that it freezes programs by itself.
-func (s *side) watchMachine(ctx context.Context) {
-	for ctx.Err() == nil {
-		began := time.Now()
-		if pause(ctx, checkPause); time.Since(began) > 5*checkPause {
-			s.note(func(r *Record, round int) {
-				r.Outages = append(r.Outages, &Outage{Step: Step{Do: overload}, Round: round, Began: began, Ended: time.Now()})
-			})
-		}
-	}
-}
-
 // impersonate makes a clean start as the guest. The first cluster refuses that user, so the session there must survive.
 // A session in the second cluster would be the guest's to end.
 func (o *operator) impersonate(ctx context.Context, device string) {

@@ -33,9 +33,6 @@ type Options struct {
 	Count   func(Action, Outcome) // of each step of the operator
 }
 
-// ErrOverloaded says that a play has failed on a machine that froze programs for a moment, which may be the cause.
-var ErrOverloaded = errors.New("the machine was overloaded")
-
 // game is one play of a history on both sides.
 type game struct {
 	*History
@@ -75,7 +72,7 @@ func Play(ctx context.Context, h History, o Options) ([]Difference, error) {
 			err = errors.Join(err, os.WriteFile(filepath.Join(o.Dir, name+".json"), text, 0o600))
 		}
 	}
-	if (err != nil || g.hasFailed()) && slices.ContainsFunc(g.turnout.record.Outages, func(o *Outage) bool { return o.Do == overload }) {
+	if (err != nil || g.hasFailed()) && g.turnout.record.mayBlameOverload(ListUnexcused(g.differences)) {
 		err = errors.Join(err, ErrOverloaded)
 	}
 	return g.differences, err
@@ -102,7 +99,7 @@ func (g *game) playRounds(ctx context.Context) error {
 			return wrapRound(i, err)
 		}
 		for _, s := range []*side{g.plain, g.turnout} {
-			s.note(func(*Record, int) { s.round++ })
+			s.note(func(*Record, int) { s.round, s.stepsEnded = s.round+1, time.Time{} })
 		}
 	}
 	return wrapRound(len(g.Rounds), g.playEnding(ctx))
@@ -238,6 +235,7 @@ func (g *game) playOnBothSides(ctx context.Context, steps []Step) error {
 // settle waits until the clients that listen have the same on both sides. Napping devices go on meanwhile.
 func (g *game) settle(ctx context.Context, naps []Step) error {
 	scope := Scope{Before: time.Now(), Absent: map[string]bool{}}
+	g.turnout.note(func(*Record, int) { g.turnout.stepsEnded = scope.Before })
 	for id, p := range g.plain.clients {
 		scope.Absent[id] = !p.isAwake() && !slices.ContainsFunc(naps, func(s Step) bool { return s.Who == id })
 	}

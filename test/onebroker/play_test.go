@@ -48,9 +48,10 @@ type court struct {
 	ctx   context.Context
 	ports chan []int // a set for each play that may begin
 
-	mu      sync.Mutex
-	excused map[string]int
-	steps   map[bool]map[Action]map[Outcome]int // by whether the operator heeds
+	mu                 sync.Mutex
+	histories, repeats int // repeats counts the plays that were repeated after an overload
+	excused            map[string]int
+	steps              map[bool]map[Action]map[Outcome]int // by whether the operator heeds
 }
 
 func TestOneBroker(t *testing.T) {
@@ -86,6 +87,7 @@ func TestOneBroker(t *testing.T) {
 		t.Logf("%6d times %s", c.excused[excuse], excuse)
 	}
 	c.reportSteps(t)
+	t.Logf("%d histories; %d plays were repeated after an overload", c.histories, c.repeats)
 }
 
 // reportSteps fails if heeding operators have avoided losses by doing little. A few steps prove nothing either way.
@@ -186,7 +188,8 @@ func listHistories(t *testing.T, yield func(name string, h History) bool) {
 
 func (c *court) judge(t *testing.T, name string, h History) {
 	all, err := c.play(t, name, h, t.Logf)
-	for tries := 0; errors.Is(err, ErrOverloaded) && tries < 2 && c.ctx.Err() == nil; tries++ {
+	repeats := 0
+	for ; errors.Is(err, ErrOverloaded) && repeats < 2 && c.ctx.Err() == nil; repeats++ {
 		faults := ListUnexcused(all)
 		t.Logf("playing again after %d differences without an excuse %v: %v", len(faults), faults[:min(len(faults), 3)], err)
 		all, err = c.play(t, name, h, t.Logf)
@@ -195,6 +198,7 @@ func (c *court) judge(t *testing.T, name string, h History) {
 		t.Error(err)
 	}
 	c.mu.Lock()
+	c.histories, c.repeats = c.histories+1, c.repeats+repeats
 	for _, d := range all {
 		if d.Excuse != "" {
 			c.excused[fmt.Sprintf("%s, but %s", d.Kind, d.Excuse)]++

@@ -95,6 +95,7 @@ type Outage struct {
 	Step
 	Round        int
 	Began, Ended time.Time // Ended is zero while it lasts
+	AfterSteps   bool      // an overload came when its round only waited for differences to pass
 	Held         holdings  // of a broker that stopped
 	// Clients that connected to that broker.
 	SeenBefore, SeenSince []string

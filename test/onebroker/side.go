@@ -30,10 +30,11 @@ type side struct {
 	clients map[string]*player
 	waiters sync.WaitGroup // for PUBACKs
 
-	mu      sync.Mutex // guards the rest
-	record  *Record
-	round   int
-	numbers map[string]int // of the last message, by stream
+	mu         sync.Mutex // guards the rest
+	record     *Record
+	round      int
+	stepsEnded time.Time      // of this round; zero until then
+	numbers    map[string]int // of the last message, by stream
 }
 
 func newSide(h *History, findDoor func(Client) (string, string)) *side {
