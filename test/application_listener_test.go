@@ -77,5 +77,8 @@ func TestApplicationWithCertificate(t *testing.T) {
 	}
 	awaitDisconnect(instances[0], 0x8E)
 	check(w.fleet.Gateways()[1].Stop(w.ctx))
-	awaitDisconnect(instances[1], 0x8B)
+	<-instances[1].Done()
+	if code, sent := instances[1].ServerDisconnect(); sent {
+		t.Errorf("DISCONNECT %#x would keep some clients from coming back", code)
+	}
 }

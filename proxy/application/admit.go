@@ -25,6 +25,12 @@ type refusal struct {
 
 func (r *refusal) Error() string { return r.text }
 
+// isPassing reports whether the same CONNECT may succeed later. Such a refusal gets no CONNACK: to libmosquitto and
+// MQTT.js every code is final, but they retry after a lost connection, as with a broker that is down.
+func (r *refusal) isPassing() bool {
+	return r.kind == mqtt.RefuseServerUnavailable || r.kind == mqtt.RefuseDraining || r.kind == mqtt.RefuseBusy
+}
+
 // serveConnection owns a connection from accept to close.
 func (srv *Server) serveConnection(l *Listener, conn net.Conn) {
 	defer srv.removePending(conn)
@@ -64,20 +70,24 @@ func readConnect(in *bufio.Reader, limit int) (mqtt.Connect, error) {
 	if _, err := io.ReadFull(in, whole); err != nil {
 		return mqtt.Connect{}, err
 	}
-	return mqtt.ParseConnect(whole, true)
+	return parseConnect(whole)
 }
 
 // refuseConnection answers a CONNECT that is not accepted.
 func (srv *Server) refuseConnection(l *Listener, client preface.Client, c *mqtt.Connect, err error) {
 	result, reply := "transport", []byte(nil)
 	if r, ok := errors.AsType[*refusal](err); ok {
-		result, reply = r.kind.String(), mqtt.AppendConnack(nil, c.Version, r.kind, r.text, "", c.MaximumPacketSize)
+		if result = r.kind.String(); !r.isPassing() {
+			reply = mqtt.AppendConnack(nil, c.Version, r.kind, r.text, "", c.MaximumPacketSize)
+		}
 	} else if malformed, ok := errors.AsType[*mqtt.ParseError](err); ok {
 		result, reply = "malformed", malformed.AppendReply(nil)
 	}
 	srv.noteRefusedConnect(l, client, c, result, err)
-	_ = client.SetWriteDeadline(time.Now().Add(lingerTime))
-	_, _ = client.Write(reply)
+	if reply != nil {
+		_ = client.SetWriteDeadline(time.Now().Add(lingerTime))
+		_, _ = client.Write(reply)
+	}
 }
 
 // checkConnect refuses what no broker needs to see, and finds the key that blocks apply to.

@@ -1,6 +1,7 @@
 package application
 
 import (
+	"bufio"
 	"context"
 	"fmt"
 	"testing"
@@ -54,7 +55,7 @@ func TestConnectWhileClustersAreDown(t *testing.T) {
 	runWorld(t, func(t *testing.T, w *world) {
 		w.east.behave(behaviour{down: true})
 		w.west.behave(behaviour{frozen: true})
-		wantText(t, string(w.connect(0, mqtt.CodeServerUnavailable).connack.ReasonString), "connection refused")
+		w.expectNoConnack(0)
 		w.east.behave(behaviour{})
 		w.connect(0, 0).subscribe("up", 1)
 		wantText(t, w.findLeg("west").Problem, "no answer")
@@ -99,7 +100,7 @@ func TestTooManyBrokers(t *testing.T) {
 
 func TestWill(t *testing.T) {
 	runWorld(t, func(t *testing.T, w *world) {
-		w.connect(0, 0, withWill, func(c *mqtt.Connect) { c.KeepAlive = 2 }).expectDisconnect(mqtt.CodeKeepAliveTimeout)
+		w.connect(0, 0, withWill, func(c *mqtt.Connect) { c.KeepAlive = 2 }).expect(0)
 		wantEqual(t, "will at east", w.east.link().connect.HasWill, false)
 		wantEqual(t, "will at west", w.west.link().connect.HasWill, true)
 		w.west.link().expect(0) // without a DISCONNECT
@@ -109,7 +110,7 @@ func TestWill(t *testing.T) {
 
 		app := w.connect(0, 0, withWill)
 		w.gateways[0].Close(context.Background())
-		app.expectDisconnect(mqtt.CodeServerShuttingDown)
+		app.expect(0) // a DISCONNECT would keep libmosquitto from coming back
 		w.west.link().expectDisconnect(0)
 
 		w.west.behave(behaviour{down: true})
@@ -166,4 +167,12 @@ func FuzzSession(f *testing.F) {
 			w.connect(1, 0).subscribe("still/works", 1)
 		})
 	})
+}
+
+// expectNoConnack connects an application that the gateway closes without an answer, so that it tries again.
+func (w *world) expectNoConnack(gateway int, edits ...func(*mqtt.Connect)) {
+	w.t.Helper()
+	p := w.sendConnect(gateway, edits...)
+	go p.readPackets(bufio.NewReader(p), nil)
+	p.expect(0)
 }

@@ -87,18 +87,40 @@ func (b *batch) expireTransfers(all bool) {
 }
 
 func (t *transfer) settle(o outcome) {
-	m, b := t.message, t.batch
+	m := t.message
 	if m == nil {
 		return
 	}
-	t.message, t.batch = nil, nil
 	if o.reason == "" {
 		m.takenBy, m.heard = append(m.takenBy, t.link.leg), m.heard || o.code != packet.CodeNoSubscribers
 	} else {
 		m.noteFailure(o)
 	}
+	t.end()
+}
+
+func (t *transfer) end() {
+	b := t.batch
+	t.message, t.batch = nil, nil
 	if b.open--; b.open == 0 {
 		close(b.done)
+	}
+}
+
+// failTransfers settles the messages of a link that has ended.
+func (k *link) failTransfers(why error) {
+	lost := makeUnavailable(k.leg.name + ": " + why.Error())
+	for _, t := range k.inFlight {
+		if t.message != nil {
+			t.message.broken = true
+		}
+		if k.alone && k.session.legsCtx.Err() == nil {
+			t.settle(outcome{lost.code, reasonBroker, k.leg.name + " closes the connection when it gets this message"})
+		}
+		t.settle(lost)
+	}
+	for k.waiting.len() > 0 {
+		k.waiting.pop().settle(lost)
 	}
 }
 
@@ -123,7 +145,11 @@ func (k *link) sendWaiting() {
 		if t.message == nil {
 			continue
 		}
-		p := t.message.Publish
+		p, expired := t.message.age()
+		if expired {
+			t.end()
+			continue
+		}
 		if failure := k.checkPublish(&p); failure.reason != "" {
 			t.settle(failure)
 			continue
@@ -132,6 +158,11 @@ func (k *link) sendWaiting() {
 			t.message.cost > bufferBytes && k.session.countUnsentBytes() >= queueBytes {
 			return
 		}
+		alone := t.message.breaks == maxSends-1
+		if len(k.inFlight) > 0 && (alone || k.alone) {
+			return
+		}
+		k.alone = alone
 		k.writePublish(p, t)
 	}
 }

@@ -40,8 +40,9 @@ type deliveries struct {
 // delivery is a message as its broker sent it.
 type delivery struct {
 	packet.Publish
-	link *link
-	cost int
+	link    *link
+	cost    int
+	arrived time.Time // zero unless it can expire
 }
 
 // receipt is what a broker is owed for a message.
@@ -107,7 +108,11 @@ func (k *link) readPublish(h packet.Header) error {
 	}
 	k.matchFilters(&p)
 	l.checkOrigin(&p)
-	if l.inbox.push(delivery{p, k, cost}); l.inbox.len() == 1 {
+	d := delivery{Publish: p, link: k, cost: cost}
+	if p.HasExpiry() {
+		d.arrived = time.Now()
+	}
+	if l.inbox.push(d); l.inbox.len() == 1 {
 		s.inbound.turns.push(l)
 		s.deliverMessages()
 	}
@@ -139,16 +144,8 @@ func (l *leg) chargeInbox(cost int) {
 
 // skipPublish discards a message above the listener's limit without holding it in memory.
 func (k *link) skipPublish(h packet.Header) error {
-	const longestHead = 2 + 65535 + 2 // topic and packet identifier
-	head, err := packet.ReadBody(k.in, packet.Header{Length: min(h.Length, longestHead)})
+	p, err := packet.SkipPublish(k.in, h)
 	if err != nil {
-		return err
-	}
-	p, err := packet.ParsePublish(h, head, mqtt.V311)
-	if err != nil {
-		return err
-	}
-	if _, err := k.in.Discard(h.Length - len(head)); err != nil {
 		return err
 	}
 	k.session.mu.Lock()
@@ -225,7 +222,8 @@ func (l *leg) deliverNext() bool {
 	}
 	d := l.inbox.pop()
 	l.chargeInbox(-d.cost)
-	if isGatewayTopic(d.Topic) || l.isOutdated(&d.Publish) {
+	expired := !d.arrived.IsZero() && d.ReduceExpiry(time.Since(d.arrived)) // [MQTT-3.3.2-5]
+	if expired || isGatewayTopic(d.Topic) || l.isOutdated(&d.Publish) {
 		receipt{d.link, d.ID, d.QoS}.send()
 		return true
 	}

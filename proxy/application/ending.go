@@ -21,16 +21,18 @@ type ending struct {
 
 func (e *ending) Error() string { return e.text }
 
+// An ending that the application should recover from has no DISCONNECT. Clients reconnect after a lost connection, but
+// libmosquitto and others take a DISCONNECT as final.
 var (
 	endDisconnect = &ending{"disconnect", 0, "the application sent DISCONNECT"}
 	endLost       = &ending{"connection_lost", 0, "the connection broke"}
-	endKeepAlive  = &ending{"keep_alive", mqtt.CodeKeepAliveTimeout, "no packet came within the keep alive"}
+	endKeepAlive  = &ending{"keep_alive", 0, "no packet came within the keep alive"}
 	endNotReading = &ending{"not_reading", 0, "the application stopped reading"}
 	endTakenOver  = &ending{"taken_over", mqtt.CodeSessionTakenOver, "another instance has this client identifier"}
 	endBlocked    = &ending{"blocked", mqtt.CodeAdministrativeAction, "an operator has blocked this client"}
 	endRemoved    = &ending{"removed", mqtt.CodeAdministrativeAction, "an operator has removed the session"}
-	endOutdated   = &ending{"outdated", mqtt.CodeUnspecifiedError, "the session was resumed from outdated tables"}
-	endShutdown   = &ending{"shutdown", mqtt.CodeServerShuttingDown, "the gateway is stopping"}
+	endOutdated   = &ending{"outdated", 0, "the session was resumed from outdated tables"}
+	endShutdown   = &ending{"shutdown", 0, "the gateway is stopping"}
 )
 
 func explainReadError(err error) *ending {

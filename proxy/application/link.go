@@ -42,6 +42,7 @@ type link struct {
 	lastID           uint16
 	waiting          queue[*transfer]
 	inFlight         map[uint16]*transfer
+	alone            bool // the message in flight is suspected of breaking links, so no other joins it
 	requests         map[uint16]*exchange
 	denied           map[string]byte // filters that the broker refused, with its code
 	shares           bool            // it is known to deliver to shared subscriptions
@@ -170,13 +171,7 @@ func (k *link) detach(why error) {
 	if !l.isFlapping() {
 		l.since = time.Now()
 	}
-	lost := makeUnavailable(l.name + ": " + why.Error())
-	for _, t := range k.inFlight {
-		t.settle(lost)
-	}
-	for k.waiting.len() > 0 {
-		k.waiting.pop().settle(lost)
-	}
+	k.failTransfers(why)
 	for _, e := range k.requests {
 		e.lost = true
 	}

@@ -13,7 +13,8 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
-// maxSends bounds how often a broker gets one message. Some brokers close the connection to refuse a message.
+// maxSends bounds how often a link may break under one message. Some brokers close the connection to refuse a message,
+// so the last time it travels alone, which shows whether it is the cause.
 const maxSends = 3
 
 // publishes are the messages on their way from the application. The session's lock guards them.
@@ -35,11 +36,14 @@ type lane struct{ messages []*message }
 type message struct {
 	packet.Publish
 	cost     int
+	arrived  time.Time
 	deadline time.Time
 	after    uint64 // requests that came before it
 	takenBy  []*leg // that need not get it again
 	heard    bool   // a broker may have had a subscriber
 	attempts int    // that reached a broker
+	breaks   int    // attempts during which a link broke
+	broken   bool   // a link broke during this attempt
 	failure  outcome
 	finished bool
 }
@@ -56,6 +60,21 @@ func makeUnavailable(text string) outcome {
 	return outcome{mqtt.CodeUnspecifiedError, reasonUnavailable, text}
 }
 
+// add counts a message as open until it is answered.
+func (out *publishes) add(m *message) {
+	if out.open++; m.QoS > 0 {
+		out.unanswered.push(m)
+	}
+}
+
+// age returns the message with what is left of its Message Expiry Interval [MQTT-3.3.2-6].
+func (m *message) age() (p packet.Publish, expired bool) {
+	if p = m.Publish; p.HasExpiry() {
+		expired = p.ReduceExpiry(time.Since(m.arrived))
+	}
+	return p, expired
+}
+
 // queuePublish puts a message into its lane. The caller holds s.mu.
 func (s *session) queuePublish(h packet.Header, body []byte) error {
 	p, err := packet.ParsePublish(h, body, s.connect.Version)
@@ -65,11 +84,9 @@ func (s *session) queuePublish(h packet.Header, body []byte) error {
 	if err := p.Validate(); err != nil {
 		return err
 	}
-	out := &s.outbound
-	m := &message{Publish: p, cost: len(body), deadline: time.Now().Add(s.srv.timers.hold), after: s.subs.queued}
-	if out.open++; p.QoS > 0 {
-		out.unanswered.push(m)
-	}
+	out, now := &s.outbound, time.Now()
+	m := &message{Publish: p, cost: len(body), arrived: now, deadline: now.Add(s.srv.timers.hold), after: s.subs.queued}
+	out.add(m)
 	if p.QoS == 2 { // also in MQTT 5: common clients ignore Maximum QoS, and would resend after each DISCONNECT
 		if out.unreleased[p.ID] && s.connect.Version != mqtt.V5 { // only MQTT 3.1.1 resends on an open connection
 			m.Publish, m.finished = packet.Publish{ID: p.ID, QoS: p.QoS}, true
@@ -79,7 +96,10 @@ func (s *session) queuePublish(h packet.Header, body []byte) error {
 		out.unreleased[p.ID] = true
 	}
 	out.bytes += m.cost
-	key := s.srv.opts.Router.DeviceKey(string(p.Topic))
+	key := bridgeLane
+	if !s.isBridgeState(p.Topic) {
+		key = s.srv.opts.Router.DeviceKey(string(p.Topic))
+	}
 	if out.lanes[key] == nil {
 		out.lanes[key] = &lane{}
 		s.running.Go(func() { s.serveLane(key) })
@@ -118,8 +138,11 @@ func (s *session) concludeAttempt(q *lane, n int) (again bool) {
 	now, last := time.Now(), q.messages[n-1].failure
 	isOverdue := func(m *message) bool { return now.After(m.deadline) || s.legsCtx.Err() != nil }
 	for i, m := range q.messages {
+		if m.broken {
+			m.breaks, m.broken = m.breaks+1, false
+		}
 		switch {
-		case i < n && m.failure.reason == reasonUnavailable && !isOverdue(m) && m.attempts < maxSends:
+		case i < n && m.failure.reason == reasonUnavailable && !isOverdue(m) && m.breaks < maxSends:
 			again = true
 		case i < n:
 			s.finishMessage(m)
@@ -136,9 +159,12 @@ func (s *session) concludeAttempt(q *lane, n int) (again bool) {
 func (s *session) sendMessages(key fsm.DeviceKey, messages []*message) {
 	ctx, cancel := context.WithTimeout(s.legsCtx, max(time.Until(messages[0].deadline), s.srv.timers.hold/10))
 	defer cancel()
-	places, done, err := s.routeMessages(ctx, messages)
-	if done != nil {
-		defer done()
+	places, err := s.willPlaces, error(nil)
+	if key != bridgeLane {
+		var done func()
+		if places, done, err = s.routeMessages(ctx, messages); done != nil {
+			defer done()
+		}
 	}
 	s.mu.Lock()
 	var legs []*leg
@@ -149,6 +175,10 @@ func (s *session) sendMessages(key fsm.DeviceKey, messages []*message) {
 	b := &batch{session: s, done: make(chan struct{})}
 	hopeless := slices.ContainsFunc(places, s.isLongDown)
 	for _, m := range messages {
+		if _, expired := m.age(); expired { // as at a broker that took it, and never met the device
+			m.failure = outcome{}
+			continue
+		}
 		m.failure = failure
 		// Held messages fill the application's window, which stops those for working brokers. But in MQTT 3.1.1 a
 		// refusal ends the connection, so there it comes as late as possible.
@@ -178,7 +208,12 @@ func (s *session) finishMessage(m *message) {
 		out.metric.Inc()
 	} else {
 		m.failure.text = fmt.Sprintf("publish to %.128q: %s", m.Topic, m.failure.text)
-		s.noteRefusal(m.failure.reason, m.failure.text)
+		if s.shouldDrop(m) {
+			s.noteDrop(m.failure.reason, m.failure.text)
+			m.failure = outcome{}
+		} else {
+			s.noteRefusal(m.failure.reason, m.failure.text)
+		}
 	}
 	m.Publish, m.finished = packet.Publish{ID: m.ID, QoS: m.QoS}, true
 	if out.bytes -= m.cost; m.QoS == 0 {
@@ -198,7 +233,11 @@ func (s *session) answerPublishes() {
 		switch {
 		case m.failure.reason != "" && s.connect.Version != mqtt.V5:
 			s.end(&ending{"refusal", 0, m.failure.text}) // MQTT 3.1.1 has no other way to refuse
-			return
+			if !m.failure.isFinal() {
+				return // it will be delivered, so the later ones must come again behind it
+			}
+			q.pop() // the later ones get their PUBACKs, or they would arrive twice
+			continue
 		case m.failure.reason != "":
 			ack.Codes, ack.Reason = []byte{m.failure.code}, m.failure.text
 		case !m.heard:

@@ -61,14 +61,14 @@ func TestWithoutALeader(t *testing.T) {
 		wantText(t, app.subscribe("new", 0x80).Reason, "cannot be stored")
 		wantEqual(t, "subscribed", w.east.has("new"), false)
 		other := func(c *mqtt.Connect) { c.ClientID = []byte("other") }
-		w.connect(0, mqtt.CodeServerUnavailable, persistent, other)
+		w.expectNoConnack(0, persistent, other)
 		w.connect(0, 0, other).subscribe("new", 1)
 
 		newer := w.readRecord().Clone() // as if this gateway had lagged
 		newer.Filters = append(newer.Filters, fsm.ApplicationFilter{Filter: "z"})
 		w.Write(&fsm.PutApplication{Application: *newer})
 		w.Refuse(nil)
-		app.expectDisconnect(0x80)
+		app.expect(0)
 		wantEqual(t, "stored filters", len(w.readRecord().Filters), 2)
 	})
 }

@@ -24,6 +24,7 @@ type Server struct {
 	logRate  *rate.Limiter // of the lines that clients can cause at will
 	mixUps   mixUps
 	removals removals
+	refused  refusedMessages
 
 	ctx     context.Context // ends when all sockets must close at once
 	cancel  context.CancelFunc

@@ -142,9 +142,11 @@ func (s *session) readPackets(source io.Reader) error {
 		if err != nil {
 			return err
 		}
-		if limit := s.listener.MaxPacketBytes; h.Size() > limit {
-			text := fmt.Sprintf("a packet has %d bytes; the listener's max_packet_bytes is %d", h.Size(), limit)
-			return &packet.Error{Code: mqtt.CodePacketTooLarge, Text: text}
+		if h.Size() > s.listener.MaxPacketBytes {
+			if err := s.refuseOversized(in, h); err != nil {
+				return err
+			}
+			continue
 		}
 		body, err := packet.ReadBody(in, h)
 		if err != nil {
@@ -173,13 +175,18 @@ func (s *session) hasRoom(t mqtt.PacketType) bool {
 	return len(s.out.buffer) < queueBytes
 }
 
+// awaitRoom fails if the connection ends first. The caller holds s.mu.
+func (s *session) awaitRoom(t mqtt.PacketType) error {
+	for s.ctx.Err() == nil && !s.hasRoom(t) {
+		s.changed.Wait()
+	}
+	return s.ctx.Err()
+}
+
 func (s *session) handlePacket(h packet.Header, body []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for s.ctx.Err() == nil && !s.hasRoom(h.Type()) {
-		s.changed.Wait()
-	}
-	if err := s.ctx.Err(); err != nil {
+	if err := s.awaitRoom(h.Type()); err != nil {
 		return err
 	}
 	switch t, version := h.Type(), s.connect.Version; {

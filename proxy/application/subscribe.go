@@ -152,6 +152,7 @@ func (s *session) beginChange(r packet.Request, f packet.Filter) *change {
 			Filter: f.Text, QoS: c.result.code, NoLocal: f.NoLocal, RetainAsPublished: f.RetainAsPublished,
 			RetainHandling: f.RetainHandling, Identifier: r.SubscriptionID,
 		}
+		s.addBridgeOptions(&wanted)
 		c.exchanges, c.applied = s.setFilter(wanted, (*link).subscribe), true
 	}
 	return c

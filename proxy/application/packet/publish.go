@@ -1,6 +1,7 @@
 package packet
 
 import (
+	"bufio"
 	"slices"
 
 	"github.com/turnout-mqtt/turnout/proxy/internal/wire"
@@ -29,6 +30,20 @@ func ParsePublish(h Header, body []byte, v mqtt.Version) (Publish, error) {
 		return p, newMalformed("PUBLISH has packet identifier 0")
 	}
 	return p, nil
+}
+
+// SkipPublish reads a PUBLISH without holding it in memory. The result lacks the properties and the payload.
+func SkipPublish(r *bufio.Reader, h Header) (Publish, error) {
+	const longestHead = 2 + wire.MaxFieldBytes + 2 // topic and packet identifier
+	head, err := ReadBody(r, Header{Length: min(h.Length, longestHead)})
+	if err != nil {
+		return Publish{}, err
+	}
+	p, err := ParsePublish(h, head, mqtt.V311)
+	if p.Payload = nil; err == nil {
+		_, err = r.Discard(h.Length - len(head))
+	}
+	return p, err
 }
 
 // Validate checks a PUBLISH of a client that may not use topic aliases.

@@ -1,0 +1,43 @@
+package application
+
+import (
+	"bytes"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/application/packet"
+	"github.com/turnout-mqtt/turnout/proxy/internal/wire"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+)
+
+// A Mosquitto bridge sets the highest bit of the protocol level in its CONNECT. Legs cannot pass that bit on, because they
+// speak MQTT 5, which has subscription options for the same purpose.
+
+// bridgeLane is the lane for the state of a bridge. No device has this key.
+const bridgeLane fsm.DeviceKey = "\x00"
+
+// parseConnect parses strictly, except that it accepts a bridge.
+func parseConnect(whole []byte) (mqtt.Connect, error) {
+	const bridgeBit = 0x80
+	c := wire.SkipHeader(whole)
+	c.TakeField() // the protocol name
+	isBridge := len(c.Rest) > 0 && c.Rest[0]&bridgeBit != 0
+	if isBridge {
+		c.Rest[0] &^= bridgeBit
+	}
+	connect, err := mqtt.ParseConnect(whole, true)
+	connect.Bridge = isBridge
+	return connect, err
+}
+
+// addBridgeOptions spares a bridge the echo of its own messages, and lets it see the retain flag.
+func (s *session) addBridgeOptions(f *fsm.ApplicationFilter) {
+	if _, shared := packet.CutShare(f.Filter); s.connect.Bridge {
+		f.NoLocal, f.RetainAsPublished = !shared, true // [MQTT-3.8.3-4]
+	}
+}
+
+// isBridgeState reports whether a topic is the one on which a bridge says that it is connected. That message goes where
+// its will says the opposite.
+func (s *session) isBridgeState(topic []byte) bool {
+	return s.connect.Bridge && s.connect.HasWill && bytes.Equal(topic, s.connect.Will.Topic)
+}
