@@ -78,6 +78,8 @@ type ApplicationLeg struct {
 	At NodeID `cbor:"6,keyasint,omitempty"`
 	// Leftover says that messages may wait at the broker, although it lacks a filter or the record has none. Level7.
 	Leftover bool `cbor:"7,keyasint,omitempty"`
+	// MoreSlots is how many of the slots after Slot belong to the leg too. Level7.
+	MoreSlots uint16 `cbor:"8,keyasint,omitempty"`
 }
 
 // HasQueue reports whether the record knows that the broker of one of its legs may have messages for the application.
@@ -142,19 +144,28 @@ func (a *Application) Leg(leg Leg) *ApplicationLeg {
 
 // FollowLegs makes legs the legs of the record, and returns those for which no slot below slots was free. Legs that
 // stay keep their slots. New legs continue after the slot given last, because a late PUBACK may still name a free one.
+// If slots are short, legs give up their MoreSlots.
 func (a *Application) FollowLegs(legs []Leg, slots int) (without []Leg) {
 	next := 0
 	if len(a.Legs) > 0 {
 		next = int(a.Legs[len(a.Legs)-1].Slot) + 1
 	}
 	a.Legs = slices.DeleteFunc(a.Legs, func(l ApplicationLeg) bool { return !slices.Contains(legs, l.Leg) })
+	needed := len(legs)
+	for _, l := range a.Legs {
+		needed += int(l.MoreSlots)
+	}
+	for i := 0; needed > slots && i < len(a.Legs); i++ {
+		needed, a.Legs[i].MoreSlots = needed-int(a.Legs[i].MoreSlots), 0
+	}
+	isTaken := func(l ApplicationLeg) bool { return int(l.Slot) <= next%slots && next%slots <= int(l.Slot+l.MoreSlots) }
 	for _, leg := range legs {
 		switch {
 		case a.Leg(leg) != nil:
 		case len(a.Legs) >= slots:
 			without = append(without, leg)
 		default:
-			for slices.ContainsFunc(a.Legs, func(l ApplicationLeg) bool { return int(l.Slot) == next%slots }) {
+			for slices.ContainsFunc(a.Legs, isTaken) {
 				next++
 			}
 			a.Legs = append(a.Legs, ApplicationLeg{Leg: leg, Slot: uint16(next % slots)})

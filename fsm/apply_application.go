@@ -27,7 +27,7 @@ func (*PutApplication) Kind() Kind { return KindPutApplication }
 func (*RemoveApplication) Kind() Kind { return KindRemoveApplication }
 
 func (c *PutApplication) features() Features {
-	isNewer := func(l ApplicationLeg) bool { return l.At != 0 || l.Leftover }
+	isNewer := func(l ApplicationLeg) bool { return l.At != 0 || l.Leftover || l.MoreSlots != 0 }
 	if c.Application.Reordered != 0 || slices.ContainsFunc(c.Application.Legs, isNewer) {
 		return Level7
 	}
@@ -193,6 +193,9 @@ func (t *Topology) mergeApplications(running []*Application) {
 			a.Legs[j].Subscribed = a.Legs[j].Subscribed && i < len(running)
 			if i >= len(running) || t.Features < Level7 {
 				a.Legs[j].At = 0
+			}
+			if t.Features < Level7 {
+				a.Legs[j].MoreSlots = 0
 			}
 		}
 		_ = t.setApplication(a) // beyond the limits, the application is told that it has no session, and subscribes

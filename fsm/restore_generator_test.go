@@ -344,6 +344,9 @@ func (o operator) makePutApplication() Command {
 			l.Leftover = l.OwesUnsubscribe != nil
 		}
 	}
+	if n := len(a.Legs); n > 0 && o.tables.Topology().Features >= Level7 {
+		a.Legs[n-1].MoreSlots = 2
+	}
 	return &PutApplication{Application: a, IfVersion: version}
 }
 

@@ -193,6 +193,7 @@ func (k *link) writePublish(p packet.Publish, t *transfer) {
 	if p.Dup = false; p.QoS > 0 {
 		p.QoS, p.ID = 1, k.takeID()
 		k.inFlight[p.ID] = t
+		k.wakeIfPaused()
 	} else {
 		t.settle(outcome{})
 	}

@@ -14,11 +14,6 @@ import (
 )
 
 const (
-	idsPerLeg = 65535 / maxLegs
-	// legWindow bounds the unacknowledged messages of a leg, so that an identifier rests long before it returns.
-	legWindow = idsPerLeg / 4
-	// prefetch is the largest Receive Maximum that brokers are told.
-	prefetch = 4 * legWindow
 	// backlog is more than the fixed windows of RabbitMQ and EMQX, whose rate a pause would limit.
 	backlog  = 100
 	busyTime = time.Second
@@ -29,7 +24,7 @@ type deliveries struct {
 	turns   queue[*leg]        // legs with messages in their inbox
 	open    map[uint16]receipt // by the application's packet identifier
 	bytes   int                // in all inboxes
-	room    sync.Cond          // bytes has fallen
+	room    sync.Cond          // a paused link may go on
 	origins origins
 	count   uint64
 	metric  prometheus.Counter
@@ -64,22 +59,19 @@ func (r receipt) send() {
 	}
 }
 
-// deriveID gives a resent message the same packet identifier on every gateway [MQTT-4.4.0-1].
-func deriveID(slot, brokerID uint16) uint16 { return 1 + slot*idsPerLeg + brokerID%idsPerLeg }
-
 func (k *link) readPublish(h packet.Header) error {
 	s, l, cost := k.session, k.leg, h.Length+messageOverhead
-	if h.Size() > s.listener.MaxPacketBytes {
-		return k.skipPublish(h)
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// A small allowance keeps a quiet leg going while busy ones have used up the memory.
-	for s.inbound.bytes >= queueBytes && l.inboxBytes+cost > bufferBytes && !k.out.closed {
-		k.paused = true
-		s.inbound.room.Wait()
-		k.paused = false
-		k.progress++
+	if h.Size() > s.listener.MaxPacketBytes {
+		p, err := k.skipPublish(h)
+		if err == nil {
+			k.dropOversized(&p, h.Size(), "the listener's max_packet_bytes")
+		}
+		return err
+	}
+	if !k.awaitRoom(h, cost) {
+		return k.shedPublish(h)
 	}
 	// The broker does not resend a message with QoS 0 that crosses the DISCONNECT of a move.
 	if k.out.closed && (!k.leaving || s.inbound.bytes >= queueBytes) {
@@ -99,7 +91,7 @@ func (k *link) readPublish(h packet.Header) error {
 		p, err = packet.ParsePublish(h, body, k.version)
 	}
 	// NATS repeats an unacknowledged message on the same connection.
-	if err != nil || p.Dup && s.inbound.open[deriveID(l.slot, p.ID)] == (receipt{k, p.ID, p.QoS}) {
+	if err != nil || p.Dup && s.inbound.open[l.ids.deriveID(p.ID)] == (receipt{k, p.ID, p.QoS}) {
 		l.chargeInbox(-cost)
 		return err
 	}
@@ -133,28 +125,15 @@ func (s *session) isBusy() bool {
 	return len(s.inbound.open) > 0 && !slices.ContainsFunc(s.legs, hurries)
 }
 
-func (l *leg) chargeInbox(cost int) {
-	in := &l.session.inbound
-	l.inboxBytes += cost
-	in.bytes += cost
-	if cost < 0 && (in.bytes < queueBytes*7/8 || l.inboxBytes == 0) {
-		in.room.Broadcast()
-	}
-}
-
-// skipPublish discards a message above the listener's limit without holding it in memory.
-func (k *link) skipPublish(h packet.Header) error {
+// skipPublish reads a message without holding it in memory. The caller holds s.mu, which is released meanwhile.
+func (k *link) skipPublish(h packet.Header) (packet.Publish, error) {
+	k.session.mu.Unlock()
 	p, err := packet.SkipPublish(k.in, h)
-	if err != nil {
-		return err
-	}
 	k.session.mu.Lock()
-	defer k.session.mu.Unlock()
-	if p.QoS > 0 {
+	if err == nil && p.QoS > 0 {
 		k.countMessage()
 	}
-	k.dropOversized(&p, h.Size(), "the listener's max_packet_bytes")
-	return nil
+	return p, err
 }
 
 // dropOversized acknowledges a message that cannot be delivered [MQTT-3.1.2-25]. Otherwise a few of them would fill
@@ -209,13 +188,19 @@ func (s *session) deliverMessages() {
 // deliverNext passes on the oldest message of a leg, unless it has to wait.
 func (l *leg) deliverNext() bool {
 	s, next := l.session, l.inbox.first()
-	id := deriveID(l.slot, next.ID)
 	if next.QoS > 0 && next.link.resent {
 		l.chargeInbox(-l.inbox.pop().cost)
 		return true
 	}
-	if next.QoS > 0 && (next.link == l.heldBack || l.unacked >= legWindow || s.inbound.open[id].link != nil) {
-		return false
+	var id uint16
+	if next.QoS > 0 {
+		if next.link == l.heldBack || l.unacked >= l.ids.window() {
+			return false
+		}
+		var found bool
+		if id, found = l.chooseID(next.ID); !found {
+			return false
+		}
 	}
 	if next.Retain && s.subs.changing { // brokers send the SUBACK first, and some clients rely on it
 		return false

@@ -45,10 +45,11 @@ func TestLatePubackSettlesNoOtherMessage(t *testing.T) {
 		w.east.link().Close()
 		pass(time.Second)
 		w.east.link().publish(1, "up", "new")
-		app.expectSilence()
+		newer := app.expectMessage("new").ID
 		app.acknowledge(id)
-		app.expectMessage("new")
 		w.east.link().expectSilence()
+		app.acknowledge(newer)
+		w.east.link().expectAck(mqtt.PUBACK, 1, 0)
 	})
 }
 

@@ -76,6 +76,7 @@ func (k *link) sendExchange(e *exchange, f fsm.ApplicationFilter) {
 		r.SubscriptionID = f.Identifier
 	}
 	k.requests[r.ID] = e
+	k.wakeIfPaused()
 	k.out.buffer = r.Append(k.out.buffer, k.version)
 	k.out.wake()
 }

@@ -29,8 +29,8 @@ func takesSessions(n fsm.Node) bool { return n.Address != "" && n.State == fsm.N
 // shouldMove reports whether the link's node is draining, and another node can take the session over. A session that
 // ends with its connection stays, because the move would lose the messages in between. The caller holds s.mu.
 func (k *link) shouldMove(t *fsm.Topology) bool {
-	c, granted := t.ClusterByID(k.leg.place.Cluster), k.offers.SessionExpiryInterval
-	if c == nil || k.leg.retired || k.leg.place.Node != 0 || k.session.expiry == 0 || granted != nil && *granted == 0 {
+	c := t.ClusterByID(k.leg.place.Cluster)
+	if c == nil || k.leg.place.Node != 0 || !k.canResume() {
 		return false
 	}
 	n, _ := c.Node(k.node.ID)
@@ -38,8 +38,8 @@ func (k *link) shouldMove(t *fsm.Topology) bool {
 		(!k.node.Leaving() || time.Since(k.began) > moveRetry)
 }
 
-// watchPlace ends the link when its session should move to another node, or when its retired leg has nothing more to
-// deliver. It returns when ctx ends.
+// watchPlace ends the link when its session should move to another node, when the messages that it has shed are due, or
+// when its retired leg has nothing more to deliver. It returns when ctx ends.
 func (k *link) watchPlace(ctx context.Context) {
 	s := k.session
 	var wait retirement
@@ -49,6 +49,7 @@ func (k *link) watchPlace(ctx context.Context) {
 		k.checked = time.Now()
 		k.noteEmptied()
 		move, retired := s.accepted && k.shouldMove(s.srv.opts.Tables.Topology()), k.leg.retired
+		move = move || k.shedding && k.leg.inbox.len() == 0
 		s.mu.Unlock()
 		switch {
 		case move && !s.compareClaims(ctx): // the next link must not take the session from a newer instance

@@ -20,7 +20,7 @@ type leg struct {
 	session *session
 	place   fsm.Leg
 	name    string // for people
-	slot    uint16 // its range of packet identifiers
+	ids     idRange
 	stop    context.CancelFunc
 
 	link    *link      // nil while it is not connected
@@ -66,6 +66,9 @@ func (s *session) followTables() {
 			s.updateLegs(topology)
 		}
 		cancel()
+		s.mu.Lock()
+		s.resizeRanges()
+		s.mu.Unlock()
 		if s.isBlocked() {
 			s.end(endBlocked)
 		}
@@ -78,7 +81,7 @@ func (s *session) updateLegs(t *fsm.Topology) {
 	defer s.mu.Unlock()
 	var layout fsm.Application
 	for _, l := range s.legs {
-		layout.Legs = append(layout.Legs, fsm.ApplicationLeg{Leg: l.place, Slot: l.slot})
+		layout.Legs = append(layout.Legs, fsm.ApplicationLeg{Leg: l.place, Slot: l.ids.slot, MoreSlots: l.ids.moreSlots})
 	}
 	s.retireLegs(t, places)
 	for _, l := range s.legs {
@@ -90,12 +93,15 @@ func (s *session) updateLegs(t *fsm.Topology) {
 	}
 	layout.FollowLegs(places, maxLegs) // the status names the places that get no slot
 	for _, planned := range layout.Legs {
-		if s.findLeg(planned.Leg) == nil {
-			l := s.addLeg(planned.Leg, planned.Slot)
+		if l := s.findLeg(planned.Leg); l != nil {
+			l.ids.moreSlots = planned.MoreSlots
+		} else {
+			l = s.addLeg(planned)
 			l.owesClean = s.connect.CleanStart && !s.accepted
 			l.collects = s.resumed && !s.accepted && t.MayQueue(s.record.known, l.place)
 		}
 	}
+	s.resizeRanges()
 	for _, l := range s.legs {
 		if l.stop == nil {
 			ctx, stop := context.WithCancel(s.legsCtx)
@@ -118,10 +124,10 @@ func (s *session) findLeg(place fsm.Leg) *leg {
 }
 
 // addLeg adds a leg that updateLegs will start. The caller holds s.mu.
-func (s *session) addLeg(p fsm.Leg, slot uint16) *leg {
+func (s *session) addLeg(planned fsm.ApplicationLeg) *leg {
 	l := &leg{
-		session: s, place: p, slot: slot, since: time.Now(), failure: "no answer yet",
-		owesUnsubscribe: map[string]bool{},
+		session: s, place: planned.Leg, ids: idRange{planned.Slot, planned.MoreSlots}, since: time.Now(),
+		failure: "no answer yet", owesUnsubscribe: map[string]bool{},
 	}
 	s.legs = append(s.legs, l)
 	return l

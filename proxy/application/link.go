@@ -47,6 +47,7 @@ type link struct {
 	denied           map[string]byte // filters that the broker refused, with its code
 	shares           bool            // it is known to deliver to shared subscriptions
 	paused           bool            // it is not being read, because the application is behind
+	shedding         bool            // it has passed over messages that the next link must get again
 	caughtUp         bool            // what the broker had queued has arrived
 	progress         uint64          // counts PUBACKs and pauses
 	probe            queueProbe

@@ -41,10 +41,10 @@ func (s *session) loadRecord() {
 	}
 	s.subs.summarize()
 	for _, saved := range stored.Legs {
-		if saved.Slot >= maxLegs {
+		if int(saved.Slot)+int(saved.MoreSlots) >= maxLegs {
 			continue
 		}
-		l := s.addLeg(saved.Leg, saved.Slot)
+		l := s.addLeg(saved)
 		l.subscribed, l.owesClean, l.at = saved.Subscribed, saved.OwesCleanStart, saved.At
 		l.collects = stored.HasQueue(&saved)
 		for _, text := range saved.OwesUnsubscribe {
@@ -108,7 +108,7 @@ func (s *session) buildRecord() fsm.Application {
 	}
 	for _, l := range s.legs {
 		saved := fsm.ApplicationLeg{
-			Leg: l.place, Slot: l.slot, Subscribed: l.subscribed, OwesCleanStart: l.owesClean,
+			Leg: l.place, Slot: l.ids.slot, MoreSlots: l.ids.moreSlots, Subscribed: l.subscribed, OwesCleanStart: l.owesClean,
 			OwesUnsubscribe: slices.Sorted(maps.Keys(l.owesUnsubscribe)),
 		}
 		if s.srv.opts.Tables.Topology().Features >= fsm.Level7 {

@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -25,6 +26,7 @@ type Server struct {
 	mixUps   mixUps
 	removals removals
 	refused  refusedMessages
+	reserve  atomic.Int64 // bytes that are left of it; see inbox.go
 
 	ctx     context.Context // ends when all sockets must close at once
 	cancel  context.CancelFunc
@@ -44,6 +46,7 @@ func New(o Options) (*Server, error) {
 		sockets: map[string]net.Listener{}, sessions: map[*session]bool{},
 	}
 	srv.ctx, srv.cancel = context.WithCancel(context.Background())
+	srv.reserve.Store(defaultReserve)
 	srv.metrics = newMetrics(srv)
 	return srv, o.Registerer.Register(srv.metrics)
 }

@@ -88,6 +88,7 @@ func (s *session) serve(in io.Reader) error {
 		return err
 	}
 	defer s.srv.removeSession(s)
+	defer func() { s.srv.reserve.Add(s.inbound.countReserved()) }() // no link runs any more
 	if err := s.open(); err != nil {
 		s.stopLegs()
 		s.running.Wait()
@@ -115,6 +116,9 @@ func (s *session) writePackets() {
 	err := s.out.writeTo(s.client, s.srv.timers.stall, func() {
 		s.deliverMessages()
 		s.changed.Broadcast()
+		if s.inbound.bytes >= queueBytes && !s.out.isFull() {
+			s.inbound.room.Broadcast()
+		}
 	})
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		s.end(endNotReading)
@@ -124,7 +128,7 @@ func (s *session) writePackets() {
 }
 
 func (s *session) readPackets(source io.Reader) error {
-	const fewAcks = 4 * legWindow // bytes
+	const fewAcks = 512 // bytes
 	source = gatherReads(source, s.client.Socket, fewAcks, &s.mu, s.isBusy)
 	in := bufio.NewReaderSize(readerFunc(func(p []byte) (int, error) {
 		var deadline time.Time

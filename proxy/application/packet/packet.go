@@ -51,6 +51,9 @@ type Header struct {
 // Type returns the packet type.
 func (h Header) Type() mqtt.PacketType { return mqtt.TypeOf(h.First) }
 
+// QoS returns the QoS of a PUBLISH.
+func (h Header) QoS() byte { return h.First >> 1 & 3 }
+
 // Size returns the length of the whole packet.
 func (h Header) Size() int { return 1 + wire.VarintSize(h.Length) + h.Length }
 
