@@ -205,6 +205,9 @@ func (l *leg) deliverNext() bool {
 	if next.Retain && s.subs.changing { // brokers send the SUBACK first, and some clients rely on it
 		return false
 	}
+	if l.awaitsPlace() {
+		return false
+	}
 	d := l.inbox.pop()
 	l.chargeInbox(-d.cost)
 	expired := !d.arrived.IsZero() && d.ReduceExpiry(time.Since(d.arrived)) // [MQTT-3.3.2-5]

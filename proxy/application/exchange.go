@@ -51,6 +51,7 @@ func (k *link) subscribe(f fsm.ApplicationFilter) *exchange {
 		k.settleExchange(e, packet.CodeWildcardsUnsupported)
 	default:
 		k.leg.collects = true
+		k.noteSubscribe()
 		k.sendExchange(e, f)
 	}
 	return e

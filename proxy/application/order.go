@@ -131,10 +131,16 @@ func (srv *Server) KeepsMessagesFor(at fsm.Place) bool {
 	return slices.ContainsFunc(srv.listSessions(), func(s *session) bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		q, serves := s.outbound.lanes[""], func(l *leg) bool { return l.serves(at) }
-		return q != nil && slices.ContainsFunc(s.legs, serves) && slices.ContainsFunc(q.messages, func(m *message) bool {
+		serves := func(l *leg) bool { return l.serves(at) }
+		isKept := func(m *message) bool {
 			isRepeated := m.failure.reason == reasonUnavailable || m.attempts > 1
 			return isRepeated && len(m.takenBy) > 0 && !slices.ContainsFunc(m.takenBy, serves)
-		})
+		}
+		for _, q := range s.outbound.lanes {
+			if slices.ContainsFunc(q.messages, isKept) {
+				return slices.ContainsFunc(s.legs, serves)
+			}
+		}
+		return false
 	})
 }

@@ -53,6 +53,7 @@ type session struct {
 	inbound  deliveries
 	outbound publishes
 	subs     subscriptions
+	values   presentValues
 	troubles
 }
 
