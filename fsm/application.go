@@ -9,12 +9,21 @@ import (
 // Limits of the records of applications.
 const (
 	MaxApplications         = 1024
-	MaxApplicationFilters   = 1024
+	MaxApplicationFilters   = 1024 // before Level7; see MaxHubFilters
 	MaxApplicationLegs      = 1024
 	MaxApplicationNameBytes = 4096 // of a user name or a client identifier
 
 	maxApplicationBytes  = 256 << 10 // of one record
 	maxApplicationsBytes = 8 << 20   // of all records
+)
+
+// The limits from Level7 on, when a record can be written in parts.
+const (
+	MaxHubFilters     = 32768
+	MaxHubFilterBytes = 4 << 20 // of the filters of one application
+
+	maxHubBytes  = 6 << 20  // of one record
+	maxHubsBytes = 64 << 20 // of all records
 )
 
 // NeverExpires is the Session Expiry Interval of a session that is kept for good (MQTT 5, 3.1.2.11.2).

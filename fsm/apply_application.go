@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strconv"
@@ -8,10 +9,13 @@ import (
 	"unicode/utf8"
 )
 
-// PutApplication writes the whole record of an application. The tables set its Version.
+// PutApplication writes the record of an application. The tables set its Version.
 type PutApplication struct {
 	Application Application `cbor:"1,keyasint"`
 	IfVersion   *uint64     `cbor:"2,keyasint,omitempty"` // nil: any; 0: must not exist; otherwise: must equal
+	// Amend keeps the stored filters, except those that Application replaces and Removed names. Both are sorted. Level7.
+	Amend   bool     `cbor:"3,keyasint,omitempty"`
+	Removed []string `cbor:"4,keyasint,omitempty"`
 }
 
 // RemoveApplication deletes the record of an application. Its sessions at the brokers stay.
@@ -28,7 +32,7 @@ func (*RemoveApplication) Kind() Kind { return KindRemoveApplication }
 
 func (c *PutApplication) features() Features {
 	isNewer := func(l ApplicationLeg) bool { return l.At != 0 || l.Leftover || l.MoreSlots != 0 }
-	if c.Application.Reordered != 0 || slices.ContainsFunc(c.Application.Legs, isNewer) {
+	if c.Amend || c.Application.Reordered != 0 || slices.ContainsFunc(c.Application.Legs, isNewer) {
 		return Level7
 	}
 	return FeaturesFourth
@@ -46,11 +50,13 @@ func (c *PutApplication) Validate() error {
 	case len(a.Clusters) > MaxClusters,
 		slices.ContainsFunc(a.Clusters, func(n ClusterName) bool { return n != AllClusters && !n.Valid() }):
 		return invalid("clusters", "must be at most %d names of clusters, or %q", MaxClusters, AllClusters)
-	case len(a.Filters) > MaxApplicationFilters:
+	case c.Amend && !(slices.IsSortedFunc(a.Filters, compareFilters) && slices.IsSorted(c.Removed)), !c.Amend && len(c.Removed) > 0:
+		return invalid("filters", "an amendment must be sorted, and only an amendment removes any")
+	case !c.Amend && len(a.Filters) > MaxApplicationFilters:
 		return invalid("filters", "at most %d for one application", MaxApplicationFilters)
 	case len(a.Legs) > MaxApplicationLegs:
 		return invalid("legs", "at most %d for one application", MaxApplicationLegs)
-	case a.countBytes() > maxApplicationBytes:
+	case !c.Amend && a.countBytes() > maxApplicationBytes:
 		return invalid("filters", "at most %d KiB for one application", maxApplicationBytes>>10)
 	case !validMQTTString(a.BrokerClientID, math.MaxUint16):
 		return invalid("client_id", "must be UTF-8")
@@ -94,15 +100,14 @@ func validMQTTString(s string, most int) bool {
 
 func (t *Tables) applyPutApplication(index uint64, c *PutApplication) Result {
 	topo := t.topo.Load()
-	var version uint64
-	if old := topo.Application(c.Application.ID); old != nil {
-		version = old.Version
-	}
-	if stale(c.IfVersion, version) {
+	old := cmp.Or(topo.Application(c.Application.ID), &Application{})
+	if stale(c.IfVersion, old.Version) {
 		return conflict(c.IfVersion, -1)
 	}
 	a := c.Application
-	a.Version = index
+	if a.Version = index; c.Amend {
+		a.Filters = AmendFilters(old.Filters, a.Filters, c.Removed)
+	}
 	next := topo.edit(index)
 	if err := next.setApplication(&a); err != nil {
 		return refusal(err)
@@ -113,6 +118,9 @@ func (t *Tables) applyPutApplication(index uint64, c *PutApplication) Result {
 
 // setApplication puts or replaces a record, unless that exceeds a limit. Earlier topologies keep their list.
 func (t *Topology) setApplication(a *Application) error {
+	if err := t.checkHub(a); err != nil {
+		return err
+	}
 	list := slices.Clone(t.Applications)
 	if i, found := t.searchApplication(a.ID); found {
 		list[i] = a
@@ -123,9 +131,9 @@ func (t *Topology) setApplication(a *Application) error {
 	for _, a := range list {
 		size += a.countBytes()
 	}
-	if len(list) > MaxApplications || size > maxApplicationsBytes {
+	if len(list) > MaxApplications || size > t.limitApplicationBytes() {
 		return invalid("", "no more than %d persistent applications with %d MiB of filters; remove unused ones",
-			MaxApplications, maxApplicationsBytes>>20)
+			MaxApplications, t.limitApplicationBytes()>>20)
 	}
 	t.Applications = list
 	return nil
@@ -169,7 +177,7 @@ func (t *Topology) readApplications(n int, next func(v any) error) error {
 		if err := next(a); err != nil {
 			return err
 		}
-		if size += a.countBytes(); size > maxApplicationsBytes || i > 0 && t.Applications[i-1].ID.Compare(a.ID) >= 0 {
+		if size += a.countBytes(); size > t.limitApplicationBytes() || i > 0 && t.Applications[i-1].ID.Compare(a.ID) >= 0 {
 			return NewError(CodeInvalid, "", "snapshot holds applications that are too large or out of order")
 		}
 		t.Applications = append(t.Applications, a)

@@ -60,7 +60,7 @@ func (t *Topology) restorable(inForce Features, identity func(string) error) err
 		}
 	}
 	for _, a := range t.Applications {
-		if err := proposable(inForce, "an application", &PutApplication{Application: *a}); err != nil {
+		if err := proposable(inForce, "an application", a.split()...); err != nil {
 			return err
 		}
 	}

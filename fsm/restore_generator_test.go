@@ -345,7 +345,9 @@ func (o operator) makePutApplication() Command {
 		}
 	}
 	if n := len(a.Legs); n > 0 && o.tables.Topology().Features >= Level7 {
-		a.Legs[n-1].MoreSlots = 2
+		if a.Legs[n-1].MoreSlots = 2; n%2 == 0 && slices.IsSortedFunc(a.Filters, compareFilters) {
+			return &PutApplication{Application: a, IfVersion: version, Amend: true, Removed: []string{"old/#"}}
+		}
 	}
 	return &PutApplication{Application: a, IfVersion: version}
 }

@@ -131,7 +131,7 @@ func (p *pinned) write(w io.Writer) error {
 		return err
 	}
 	for _, e := range p.changes.entries {
-		if err := writeBody(b, e.body); err != nil {
+		if err := writeBody(b, e.body, maxSnapshotPart); err != nil {
 			return err
 		}
 	}
@@ -176,12 +176,20 @@ func writePart(w *bufio.Writer, v any) error {
 	if err != nil {
 		return err
 	}
-	return writeBody(w, body)
+	return writeBody(w, body, limitPart(v))
 }
 
-func writeBody(w *bufio.Writer, body []byte) error {
-	if len(body) > maxSnapshotPart {
-		return fmt.Errorf("part of %d bytes exceeds %d", len(body), maxSnapshotPart) // rather than what nobody could read
+// limitPart returns how long the encoding of a part may be.
+func limitPart(v any) uint32 {
+	if _, is := v.(*Application); is {
+		return maxHubBytes
+	}
+	return maxSnapshotPart
+}
+
+func writeBody(w *bufio.Writer, body []byte, limit uint32) error {
+	if len(body) > int(limit) {
+		return fmt.Errorf("part of %d bytes exceeds %d", len(body), limit) // rather than what nobody could read
 	}
 	if _, err := w.Write(binary.BigEndian.AppendUint32(nil, uint32(len(body)))); err != nil {
 		return err
@@ -366,7 +374,7 @@ func (p *pinned) fits(r row) bool {
 }
 
 func readPart(b *bufio.Reader, v any) error {
-	body, err := readBody(b, maxSnapshotPart)
+	body, err := readBody(b, limitPart(v))
 	if err != nil {
 		return err
 	}

@@ -159,5 +159,9 @@ func planCorrection(record *fsm.Application, connected bool, now int64) fsm.Comm
 	default:
 		return nil
 	}
-	return &fsm.PutApplication{Application: corrected, IfVersion: &record.Version}
+	put := &fsm.PutApplication{Application: corrected, IfVersion: &record.Version}
+	if put.Amend = record.IsHub(); put.Amend { // its filters do not fit into a command
+		put.Application.Filters = nil
+	}
+	return put
 }

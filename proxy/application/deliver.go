@@ -152,14 +152,12 @@ func (k *link) matchFilters(p *packet.Publish) {
 	if !needsIDs && (k.shares || !s.subs.anyShared) {
 		return
 	}
-	topic, byShared, byPlain := string(p.Topic), false, false
-	for text, f := range s.subs.filters {
-		if packet.Matches(text, topic) {
-			_, shared := packet.CutShare(text)
-			byShared, byPlain = byShared || shared, byPlain || !shared
-			if needsIDs && f.Identifier != 0 {
-				p.AddSubscriptionID(f.Identifier)
-			}
+	byShared, byPlain := false, false
+	for f := range s.subs.match(string(p.Topic)) {
+		_, shared := packet.CutShare(f.Filter)
+		byShared, byPlain = byShared || shared, byPlain || !shared
+		if needsIDs && f.Identifier != 0 {
+			p.AddSubscriptionID(f.Identifier)
 		}
 	}
 	if byShared && !byPlain && !k.shares {

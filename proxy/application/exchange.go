@@ -65,7 +65,8 @@ func (k *link) unsubscribe(text string) *exchange {
 }
 
 func (k *link) sendExchange(e *exchange, f fsm.ApplicationFilter) {
-	if e.lost = len(k.requests) >= 8*maxFilters; e.lost {
+	const maxExchanges = 60_000 // leaves packet identifiers for messages
+	if e.lost = len(k.requests) >= maxExchanges; e.lost {
 		k.stop(errors.New("the broker does not answer subscriptions"))
 		return
 	}

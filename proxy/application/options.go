@@ -72,7 +72,9 @@ const (
 const (
 	defaultMaxPacket = 16 << 20
 	maxLegs          = 128
-	maxFilters       = fsm.MaxApplicationFilters
+	maxFilters       = fsm.MaxHubFilters
+	maxFiltersAtOnce = 1024 // of requests that are served together
+	maxOwedFilters   = 1024 // that an absent broker is still to unsubscribe
 	maxFilterBytes   = 1024
 	maxOpenPublishes = 1024    // also announced as Receive Maximum
 	queueBytes       = 8 << 20 // of waiting messages, in each direction

@@ -37,9 +37,8 @@ func (s *session) loadRecord() {
 	defer s.mu.Unlock()
 	s.resumed = true
 	for _, f := range stored.Filters {
-		s.subs.filters[f.Filter] = f
+		s.subs.put(f)
 	}
-	s.subs.summarize()
 	for _, saved := range stored.Legs {
 		if int(saved.Slot)+int(saved.MoreSlots) >= maxLegs {
 			continue
@@ -103,13 +102,12 @@ func (s *session) buildRecord() fsm.Application {
 		ID: s.key, Clusters: s.listener.Clusters, ExpirySeconds: s.findFinalExpiry(), Left: s.record.left,
 		Gateway: s.srv.opts.Log.ID(), Connection: claim.Epoch, BrokerClientID: claim.BrokerClientID,
 	}
-	for _, text := range slices.Sorted(maps.Keys(s.subs.filters)) {
-		a.Filters = append(a.Filters, s.subs.filters[text])
-	}
+	a.Filters = s.subs.list()
+	room := maxOwedBytes
 	for _, l := range s.legs {
 		saved := fsm.ApplicationLeg{
 			Leg: l.place, Slot: l.ids.slot, MoreSlots: l.ids.moreSlots, Subscribed: l.subscribed, OwesCleanStart: l.owesClean,
-			OwesUnsubscribe: slices.Sorted(maps.Keys(l.owesUnsubscribe)),
+			OwesUnsubscribe: l.listOwed(&room),
 		}
 		if s.srv.opts.Tables.Topology().Features >= fsm.Level7 {
 			saved.At, saved.Leftover = l.at, l.collects && !a.HasQueue(&saved)
@@ -117,6 +115,21 @@ func (s *session) buildRecord() fsm.Application {
 		a.Legs = append(a.Legs, saved)
 	}
 	return a
+}
+
+// maxOwedBytes bounds the removed filters in a record, which must fit into one command.
+const maxOwedBytes = 160 << 10
+
+// listOwed returns the filters that the broker is still to unsubscribe, as many as there is room for. More come together
+// only if a link breaks while a hub unsubscribes. This connection still removes them all.
+func (l *leg) listOwed(room *int) []string {
+	owed := slices.Sorted(maps.Keys(l.owesUnsubscribe))
+	for i, text := range owed {
+		if *room -= len(text) + 3; *room < 0 {
+			return append([]string(nil), owed[:i]...)
+		}
+	}
+	return owed
 }
 
 // checkOwner returns why this connection may not replace the stored record, or nil.
@@ -138,22 +151,34 @@ func (s *session) checkOwner(stored *fsm.Application) *ending {
 }
 
 // saveRecord returns once the tables have the session as it is now.
-func (s *session) saveRecord(ctx context.Context) error {
-	return s.changeRecord(ctx, func(stored *fsm.Application) (fsm.Command, error) {
-		if e := s.checkOwner(stored); e != nil {
-			s.end(e)
-			return nil, e
-		}
-		wanted := s.buildRecord()
-		if wanted.Reordered = s.findReordered(stored); stored != nil {
-			wanted.Version = stored.Version
-		}
-		if reflect.DeepEqual(&wanted, stored) {
-			s.record.known = stored
-			return nil, nil
-		}
-		return &fsm.PutApplication{Application: wanted, IfVersion: &wanted.Version}, nil
-	})
+func (s *session) saveRecord(ctx context.Context) (err error) {
+	for complete := false; !complete && err == nil; {
+		err = s.changeRecord(ctx, func(stored *fsm.Application) (fsm.Command, error) {
+			if e := s.checkOwner(stored); e != nil {
+				s.end(e)
+				return nil, e
+			}
+			wanted := s.buildRecord()
+			if wanted.Reordered = s.findReordered(stored); stored != nil {
+				wanted.Version = stored.Version
+			}
+			if complete = stored != nil && isSameRecord(wanted, *stored); complete {
+				s.record.known = stored
+				return nil, nil
+			}
+			var put *fsm.PutApplication
+			put, complete = s.srv.opts.Tables.Topology().PlanPutApplication(stored, wanted)
+			return put, nil
+		})
+	}
+	return err
+}
+
+// isSameRecord spares reflection the filters, which may be many.
+func isSameRecord(a, b fsm.Application) bool {
+	sameFilters := slices.Equal(a.Filters, b.Filters)
+	a.Filters, b.Filters = nil, nil
+	return sameFilters && reflect.DeepEqual(a, b)
 }
 
 func (s *session) removeRecord(ctx context.Context) error {

@@ -75,7 +75,7 @@ func newSession(srv *Server, l *Listener, client preface.Client, c mqtt.Connect)
 	s.inbound.metric = srv.metrics.messages.WithLabelValues(l.Name, "received")
 	s.outbound.lanes, s.outbound.unreleased = map[fsm.DeviceKey]*lane{}, map[uint16]bool{}
 	s.outbound.metric = srv.metrics.messages.WithLabelValues(l.Name, "published")
-	s.subs.filters, s.subs.wake = map[string]fsm.ApplicationFilter{}, make(chan struct{}, 1)
+	s.subs.wake = make(chan struct{}, 1)
 	return s
 }
 
@@ -173,7 +173,7 @@ func (s *session) hasRoom(t mqtt.PacketType) bool {
 			return false
 		}
 	case mqtt.SUBSCRIBE, mqtt.UNSUBSCRIBE:
-		if s.subs.bytes >= maxFilters*maxFilterBytes {
+		if s.subs.bytes >= queueBytes {
 			return false
 		}
 	}

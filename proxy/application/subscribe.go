@@ -3,7 +3,6 @@ package application
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -14,8 +13,7 @@ import (
 
 // subscriptions are the filters of an application and its requests to change them. The session's lock guards them.
 type subscriptions struct {
-	filters          map[string]fsm.ApplicationFilter
-	anyID, anyShared bool // of the filters
+	filterSet
 
 	requests       queue[packet.Request]
 	bytes          int // of the requests
@@ -27,8 +25,10 @@ type subscriptions struct {
 
 // change is what a request does to one filter.
 type change struct {
+	kind      mqtt.PacketType
 	text      string
-	exchanges []*exchange // none if it was refused at once
+	exchanges []*exchange           // none if it was refused at once
+	before    fsm.ApplicationFilter // before the requests that are served together; zero if it did not exist
 	applied   bool
 	result    outcome
 }
@@ -59,7 +59,7 @@ func (s *session) noteChange() {
 	notify(s.subs.wake)
 }
 
-// serveRequests serves one request at a time, and keeps the record up to date in between.
+// serveRequests serves the requests in their order, and keeps the record up to date in between.
 func (s *session) serveRequests() {
 	for {
 		select {
@@ -70,12 +70,14 @@ func (s *session) serveRequests() {
 		}
 		s.mu.Lock()
 		for s.subs.requests.len() > 0 && s.legsCtx.Err() == nil {
-			r := s.subs.requests.pop()
+			requests := s.subs.takeRequests()
 			s.subs.changing = true
-			s.serveRequest(r)
+			s.serveTogether(requests)
 			s.subs.changing = false
-			s.subs.served++
-			s.subs.bytes -= estimateCost(r)
+			for _, r := range requests {
+				s.subs.served++
+				s.subs.bytes -= estimateCost(r)
+			}
 			s.changed.Broadcast()
 			s.deliverMessages()
 		}
@@ -84,68 +86,99 @@ func (s *session) serveRequests() {
 	}
 }
 
-// serveRequest changes the brokers first, then the record, and answers last. It undoes a filter that either refuses.
-// The caller holds s.mu, which is released while waiting.
-func (s *session) serveRequest(r packet.Request) {
-	before := maps.Clone(s.subs.filters)
-	changes, seen := make([]*change, len(r.Filters)), map[packet.Filter]*change{}
-	for i, f := range r.Filters {
-		if seen[f] == nil {
-			seen[f] = s.beginChange(r, f)
+// takeRequests returns the first requests that have no filter in common, so that they can share one write of the record.
+func (subs *subscriptions) takeRequests() (requests []packet.Request) {
+	seen := map[string]bool{}
+	isSeen := func(f packet.Filter) bool { return seen[f.Text] }
+	for subs.requests.len() > 0 && len(seen) < maxFiltersAtOnce && !slices.ContainsFunc(subs.requests.first().Filters, isSeen) {
+		requests = append(requests, subs.requests.pop())
+		for _, f := range requests[len(requests)-1].Filters {
+			seen[f.Text] = true
 		}
-		changes[i] = seen[f]
 	}
-	s.subs.summarize()
+	return requests
+}
+
+// serveTogether changes the brokers first, then the record, and answers last. It undoes a filter that either refuses.
+// The caller holds s.mu, which is released while waiting.
+func (s *session) serveTogether(requests []packet.Request) {
+	var changes []*change
+	for _, r := range requests {
+		changes = append(changes, s.beginChanges(r)...)
+	}
 	s.awaitBrokers(changes)
 	for _, c := range changes {
 		if c.applied {
-			if c.result = mergeAnswers(r.Type, c); c.result.reason != "" {
-				s.undoChange(c, before)
+			if c.result = mergeAnswers(c); c.result.reason != "" {
+				s.undoChange(c)
 			}
 		}
 	}
-	if s.expiry > 0 && !maps.Equal(before, s.subs.filters) {
+	differs := func(c *change) bool { return c.applied && c.before != s.subs.filters[c.text] }
+	if s.expiry > 0 && slices.ContainsFunc(changes, differs) {
 		s.mu.Unlock()
 		err := s.saveRecord(s.legsCtx)
 		s.mu.Lock()
 		for _, c := range changes {
-			if err != nil && c.applied && before[c.text] != s.subs.filters[c.text] {
-				text := "the session cannot be stored: " + err.Error()
-				c.result = outcome{mqtt.CodeUnspecifiedError, reasonNotStored, text}
-				s.undoChange(c, before)
+			if err != nil && differs(c) {
+				c.result = outcome{mqtt.CodeUnspecifiedError, reasonNotStored, "the session cannot be stored: " + err.Error()}
+				s.undoChange(c)
 			}
 		}
 	}
-	s.subs.summarize()
-	s.answerRequest(r, changes)
-}
-
-func (subs *subscriptions) summarize() {
-	subs.anyID, subs.anyShared = false, false
-	for text, f := range subs.filters {
-		_, shared := packet.CutShare(text)
-		subs.anyID, subs.anyShared = subs.anyID || f.Identifier != 0, subs.anyShared || shared
+	for _, r := range requests {
+		if !s.answerRequest(r, changes[:len(r.Filters)]) {
+			return
+		}
+		changes = changes[len(r.Filters):]
 	}
 }
 
+// beginChanges returns a change for each filter of a request. A filter that is repeated has the same one.
+func (s *session) beginChanges(r packet.Request) []*change {
+	changes, seen, before := make([]*change, len(r.Filters)), map[packet.Filter]*change{}, map[string]fsm.ApplicationFilter{}
+	for _, f := range r.Filters {
+		before[f.Text] = s.subs.filters[f.Text]
+	}
+	for i, f := range r.Filters {
+		if seen[f] == nil {
+			seen[f] = s.beginChange(r, f)
+			seen[f].before = before[f.Text]
+		}
+		changes[i] = seen[f]
+	}
+	return changes
+}
+
+// limitFilters returns how many filters the application may have.
+func (s *session) limitFilters() int {
+	if s.expiry > 0 && s.srv.opts.Tables.Topology().Features < fsm.Level7 {
+		return fsm.MaxApplicationFilters
+	}
+	return maxFilters
+}
+
 func (s *session) beginChange(r packet.Request, f packet.Filter) *change {
-	c := &change{text: f.Text}
+	c := &change{kind: r.Type, text: f.Text}
 	_, exists := s.subs.filters[f.Text]
-	overdrawn := func(l *leg) bool { return len(l.owesUnsubscribe) >= maxFilters && !l.owesUnsubscribe[f.Text] }
+	overdrawn := func(l *leg) bool {
+		return l.link == nil && len(l.owesUnsubscribe) >= maxOwedFilters && !l.owesUnsubscribe[f.Text]
+	}
 	switch {
 	case len(f.Text) > maxFilterBytes:
 		c.result = outcome{packet.CodeFilterInvalid, reasonFilter, fmt.Sprintf("the limit is %d bytes", maxFilterBytes)}
 	case !packet.ValidFilter(f.Text):
 		c.result = outcome{packet.CodeFilterInvalid, reasonFilter, "it is not a valid topic filter"}
 	case (r.Type == mqtt.UNSUBSCRIBE || !exists) && slices.ContainsFunc(s.legs, overdrawn):
-		text := fmt.Sprintf("%d removed filters already wait for a broker", maxFilters)
+		text := fmt.Sprintf("%d removed filters already wait for a broker", maxOwedFilters)
 		c.result = outcome{mqtt.CodeUnspecifiedError, reasonTooMany, text}
 	case r.Type == mqtt.UNSUBSCRIBE: // also for an unknown filter, which brokers may have from a direct connection
 		if c.exchanges, c.applied = s.removeFilter(f.Text), true; !exists {
 			c.result.code = packet.CodeNoSubscription
 		}
-	case !exists && len(s.subs.filters) >= maxFilters:
-		c.result = outcome{mqtt.CodeQuotaExceeded, reasonTooMany, fmt.Sprintf("the limit is %d filters", maxFilters)}
+	case !exists && (len(s.subs.filters) >= s.limitFilters() || s.subs.textBytes+len(f.Text) > fsm.MaxHubFilterBytes):
+		text := fmt.Sprintf("the limit is %d filters with %d MiB", s.limitFilters(), fsm.MaxHubFilterBytes>>20)
+		c.result = outcome{mqtt.CodeQuotaExceeded, reasonTooMany, text}
 	default:
 		c.result.code = min(f.QoS, 1)
 		wanted := fsm.ApplicationFilter{
@@ -161,7 +194,7 @@ func (s *session) beginChange(r packet.Request, f packet.Filter) *change {
 func (s *session) setFilter(f fsm.ApplicationFilter, send func(*link, fsm.ApplicationFilter) *exchange) []*exchange {
 	var sent []*exchange
 	same := s.subs.filters[f.Filter] == f
-	s.subs.filters[f.Filter] = f
+	s.subs.put(f)
 	for _, l := range s.legs {
 		delete(l.owesUnsubscribe, f.Filter)
 		if l.subscribed = l.subscribed && same; l.link != nil {
@@ -172,7 +205,7 @@ func (s *session) setFilter(f fsm.ApplicationFilter, send func(*link, fsm.Applic
 }
 
 func (s *session) removeFilter(text string) (sent []*exchange) {
-	delete(s.subs.filters, text)
+	s.subs.remove(text)
 	for _, l := range s.legs {
 		if l.link != nil || s.expiry > 0 && !l.owesClean {
 			l.owesUnsubscribe[text] = true
@@ -184,10 +217,9 @@ func (s *session) removeFilter(text string) (sent []*exchange) {
 	return sent
 }
 
-func (s *session) undoChange(c *change, before map[string]fsm.ApplicationFilter) {
-	c.applied = false
-	if f, existed := before[c.text]; existed {
-		s.setFilter(f, (*link).subscribeAgain)
+func (s *session) undoChange(c *change) {
+	if c.applied = false; c.before.Filter != "" {
+		s.setFilter(c.before, (*link).subscribeAgain)
 	} else {
 		s.removeFilter(c.text)
 	}
@@ -214,8 +246,8 @@ func (s *session) awaitBrokers(changes []*change) {
 }
 
 // mergeAnswers returns the first refusal, or else the lowest grant.
-func mergeAnswers(t mqtt.PacketType, c *change) outcome {
-	result, answered := c.result, false
+func mergeAnswers(c *change) outcome {
+	t, result, answered := c.kind, c.result, false
 	for _, e := range c.exchanges {
 		switch {
 		case e.answered && e.code >= mqtt.CodeUnspecifiedError:
@@ -236,7 +268,8 @@ func mergeAnswers(t mqtt.PacketType, c *change) outcome {
 	return result
 }
 
-func (s *session) answerRequest(r packet.Request, changes []*change) {
+// answerRequest returns false if it had to end the connection instead.
+func (s *session) answerRequest(r packet.Request, changes []*change) bool {
 	ack := packet.Ack{Type: mqtt.SUBACK, ID: r.ID}
 	if r.Type == mqtt.UNSUBSCRIBE {
 		ack.Type = mqtt.UNSUBACK
@@ -252,8 +285,9 @@ func (s *session) answerRequest(r packet.Request, changes []*change) {
 		s.noteRefusal(c.result.reason, text)
 		if r.Type == mqtt.UNSUBSCRIBE && s.connect.Version != mqtt.V5 {
 			s.end(&ending{"refusal", 0, text})
-			return
+			return false
 		}
 	}
 	s.sendAck(ack)
+	return true
 }

@@ -65,7 +65,8 @@ func TestRefusedFilterIsUndone(t *testing.T) {
 
 func TestFilterLimits(t *testing.T) {
 	runWorld(t, func(t *testing.T, w *world) {
-		app := w.connect(0, 0)
+		const maxFilters = fsm.MaxApplicationFilters // of a persistent session at this feature level
+		app := w.connect(0, 0, persistent)
 		app.subscribe("a/#/b", packet.CodeFilterInvalid)
 		app.subscribe(strings.Repeat("x", maxFilterBytes+1), packet.CodeFilterInvalid)
 		r := packet.Request{Type: mqtt.SUBSCRIBE, ID: 2}
