@@ -30,6 +30,7 @@ type transfer struct {
 
 func (b *batch) addMessage(m *message, legs []*leg) {
 	before := len(b.transfers)
+	m.orderCopies(legs)
 	for _, l := range legs {
 		switch {
 		case slices.Contains(m.takenBy, l):
@@ -163,6 +164,7 @@ func (k *link) sendWaiting() {
 			return
 		}
 		k.alone = alone
+		t.message.markCopy(&p, k)
 		k.writePublish(p, t)
 	}
 }

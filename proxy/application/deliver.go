@@ -21,13 +21,14 @@ const (
 
 // deliveries are the messages on their way to the application. The session's lock guards them.
 type deliveries struct {
-	turns   queue[*leg]        // legs with messages in their inbox
-	open    map[uint16]receipt // by the application's packet identifier
-	bytes   int                // in all inboxes
-	room    sync.Cond          // a paused link may go on
-	origins origins
-	count   uint64
-	metric  prometheus.Counter
+	turns    queue[*leg]        // legs with messages in their inbox
+	open     map[uint16]receipt // by the application's packet identifier
+	bytes    int                // in all inboxes
+	room     sync.Cond          // a paused link may go on
+	origins  origins
+	retained tally // of marked copies
+	count    uint64
+	metric   prometheus.Counter
 
 	reordered int64 // see fsm.Application.Reordered
 }
@@ -98,7 +99,11 @@ func (k *link) readPublish(h packet.Header) error {
 	if p.QoS > 0 {
 		k.countMessage()
 	}
-	k.matchFilters(&p)
+	if k.matchFilters(&p); k.isOverlap(&p) {
+		l.chargeInbox(-cost)
+		receipt{k, p.ID, p.QoS}.send()
+		return nil
+	}
 	l.checkOrigin(&p)
 	d := delivery{Publish: p, link: k, cost: cost}
 	if p.HasExpiry() {
@@ -209,7 +214,7 @@ func (l *leg) deliverNext() bool {
 	d := l.inbox.pop()
 	l.chargeInbox(-d.cost)
 	expired := !d.arrived.IsZero() && d.ReduceExpiry(time.Since(d.arrived)) // [MQTT-3.3.2-5]
-	if expired || isGatewayTopic(d.Topic) || l.isOutdated(&d.Publish) {
+	if expired || isGatewayTopic(d.Topic) || l.isCopy(&d.Publish) || l.isOutdated(&d.Publish) {
 		receipt{d.link, d.ID, d.QoS}.send()
 		return true
 	}

@@ -133,6 +133,7 @@ func (d *dialer) buildConnect(v mqtt.Version, clean bool) []byte {
 	c.Version, c.Bridge, c.CleanStart, c.KeepAlive = v, false, clean, legKeepAlive
 	c.ClientID = []byte(cmp.Or(s.readClaim().BrokerClientID, s.key.ClientID))
 	c.HasWill, c.Will.QoS = d.leg.carriesWill(), min(c.Will.QoS, 1)
+	d.leg.markWill(&c.Will)
 	c.HasUsername = c.HasUsername || c.HasPassword && v != mqtt.V5
 	own, _ := packet.DecodeProperties(c.Properties, mqtt.CONNECT) // checked with the CONNECT
 	properties := packet.Properties{

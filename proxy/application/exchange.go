@@ -3,6 +3,7 @@ package application
 import (
 	"errors"
 	"strings"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/application/packet"
@@ -75,7 +76,7 @@ func (k *link) sendExchange(e *exchange, f fsm.ApplicationFilter) {
 		RetainHandling: f.RetainHandling,
 	}}}
 	if k.hasSubscriptionIDs() {
-		r.SubscriptionID = f.Identifier
+		r.SubscriptionID = k.session.chooseSubscriptionID(f)
 	}
 	k.requests[r.ID] = e
 	k.wakeIfPaused()
@@ -100,6 +101,9 @@ func (k *link) settleExchange(e *exchange, code byte) {
 func (k *link) updateSubscribed() {
 	if len(k.requests) == 0 {
 		k.leg.subscribed = len(k.denied) == 0 && (k.shares || !k.session.subs.anyShared)
+		if k.leg.deaf && k.leg.subscribed {
+			k.leg.deaf, k.leg.hearsSince = false, time.Now().Add(clockMargin)
+		}
 		k.noteEmptied()
 		k.session.noteChange()
 	}

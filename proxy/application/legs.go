@@ -34,9 +34,11 @@ type leg struct {
 	warning string
 	retired bool // the tables no longer have its place, so it ends with its link
 
-	subscribed      bool // the broker's session has all filters, as far as is known
-	collects        bool // the broker has had a filter, and is not known to have delivered all that it brought
-	owesClean       bool // the broker may still have a session from before the clean start
+	subscribed      bool      // the broker's session has all filters, as far as is known
+	collects        bool      // the broker has had a filter, and is not known to have delivered all that it brought
+	deaf            bool      // the broker has lacked filters that other legs had, and has not confirmed them since
+	hearsSince      time.Time // when it last confirmed them after that
+	owesClean       bool      // the broker may still have a session from before the clean start
 	owesUnsubscribe map[string]bool
 
 	inbox      queue[delivery]

@@ -51,6 +51,7 @@ type link struct {
 	caughtUp         bool            // what the broker had queued has arrived
 	progress         uint64          // counts PUBACKs and pauses
 	probe            queueProbe
+	overlaps         tally
 	checked, stalled time.Time // see hasStalled
 	leaving          bool      // it takes no more publishes, because the session is about to move to another node
 	resent           bool      // the next link gets the messages again that this one has held back
@@ -138,6 +139,7 @@ func (k *link) attach() {
 	s, l := k.session, k.leg
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	l.deaf = l.deaf || (s.resumed || s.accepted) && !(l.subscribed && k.sessionPresent)
 	if l.subscribed && !k.sessionPresent && len(s.subs.filters) > 0 {
 		now := time.Now().UTC().Format(time.RFC3339)
 		l.warning = "the broker had no session at " + now + "; messages may be missing"

@@ -40,6 +40,7 @@ type message struct {
 	deadline time.Time
 	after    uint64 // requests that came before it
 	takenBy  []*leg // that need not get it again
+	order    []*leg // of its copies, if it has several
 	heard    bool   // a broker may have had a subscriber
 	attempts int    // that reached a broker
 	breaks   int    // attempts during which a link broke

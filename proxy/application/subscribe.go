@@ -102,6 +102,7 @@ func (subs *subscriptions) takeRequests() (requests []packet.Request) {
 // serveTogether changes the brokers first, then the record, and answers last. It undoes a filter that either refuses.
 // The caller holds s.mu, which is released while waiting.
 func (s *session) serveTogether(requests []packet.Request) {
+	s.resetTallies()
 	var changes []*change
 	for _, r := range requests {
 		changes = append(changes, s.beginChanges(r)...)
