@@ -32,14 +32,36 @@ const (
 type subscriber func(b *testing.B, address string, receive func(payload []byte))
 
 func subscribe3(b *testing.B, address string, receive func([]byte)) {
-	c := paho3.NewClient(paho3.NewClientOptions().AddBroker("tcp://" + address).SetClientID(rand.Text()))
+	connect3(b, address, paho3.NewClientOptions(), func(m paho3.Message) { receive(m.Payload()) })
+}
+
+// subscribeAndFlush acknowledges once a second, as a collector does after it has written a batch.
+func subscribeAndFlush(b *testing.B, address string, receive func([]byte)) {
+	batch := make(chan paho3.Message, 1<<16)
+	connect3(b, address, paho3.NewClientOptions().SetAutoAckDisabled(true), func(m paho3.Message) {
+		batch <- m
+		receive(m.Payload())
+	})
+	var flushing sync.WaitGroup
+	b.Cleanup(flushing.Wait)
+	flushing.Go(func() {
+		for tick := time.Tick(time.Second); b.Context().Err() == nil; <-tick {
+			for range len(batch) {
+				(<-batch).Ack()
+			}
+		}
+	})
+}
+
+func connect3(b *testing.B, address string, o *paho3.ClientOptions, receive func(paho3.Message)) {
+	c := paho3.NewClient(o.AddBroker("tcp://" + address).SetClientID(rand.Text()))
 	wait := func(t paho3.Token) {
 		t.Wait()
 		check(b, t.Error())
 	}
 	wait(c.Connect())
 	b.Cleanup(func() { c.Disconnect(100) })
-	wait(c.Subscribe(filter, 1, func(_ paho3.Client, m paho3.Message) { receive(m.Payload()) }))
+	wait(c.Subscribe(filter, 1, func(_ paho3.Client, m paho3.Message) { receive(m) }))
 }
 
 func subscribe5(b *testing.B, address string, receive func([]byte)) {
@@ -133,19 +155,30 @@ func (s *source) publishUntil(ctx context.Context, number byte) (sent int64) {
 	}
 }
 
-// BenchmarkReceive compares three ways to hear three brokers.
+// BenchmarkReceive compares four ways to hear three brokers. HAProxy only copies the bytes of three connections, so it
+// shows what any program in between costs.
 func BenchmarkReceive(b *testing.B) {
-	brokers := startBrokers(b, 3)
+	brokers := startBrokers(b, 3, "")
 	address, pid := startGateway(b, brokers)
+	relays := startHAProxy(b, brokers)
 	for i, subscribe := range []subscriber{subscribe3, subscribe5} {
 		b.Run([]string{"mqtt311", "mqtt5"}[i], func(b *testing.B) {
 			b.Run("direct", func(b *testing.B) { measureRate(b, brokers, brokers, subscribe, 0) })
 			b.Run("turnout", func(b *testing.B) { measureRate(b, brokers, []string{address}, subscribe, pid) })
+			b.Run("haproxy", func(b *testing.B) { measureRate(b, brokers, relays, subscribe, 0) })
 			b.Run("bridges", func(b *testing.B) {
-				measureRate(b, brokers, startBrokers(b, 1, brokers...), subscribe, 0)
+				measureRate(b, brokers, startBrokers(b, 1, "", brokers...), subscribe, 0)
 			})
 		})
 	}
+}
+
+// BenchmarkFlush compares the rates of an application that acknowledges once a second.
+func BenchmarkFlush(b *testing.B) {
+	brokers := startBrokers(b, 3, "max_inflight_messages 3000\n")
+	address, pid := startGateway(b, brokers)
+	b.Run("direct", func(b *testing.B) { measureRate(b, brokers, brokers, subscribeAndFlush, 0) })
+	b.Run("turnout", func(b *testing.B) { measureRate(b, brokers, []string{address}, subscribeAndFlush, pid) })
 }
 
 // BenchmarkBrokers measures what more brokers cost: the median time from dialing to the SUBACK and the gateway's
@@ -153,7 +186,7 @@ func BenchmarkReceive(b *testing.B) {
 func BenchmarkBrokers(b *testing.B) {
 	for _, n := range []int{5, 50} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			brokers := startBrokers(b, n)
+			brokers := startBrokers(b, n, "")
 			b.Run("connect", func(b *testing.B) {
 				address, pid := startGateway(b, brokers)
 				before, times := readResidentKiB(b, pid), make([]time.Duration, 100)

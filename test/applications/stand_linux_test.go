@@ -55,7 +55,7 @@ func startServer(b *testing.B, port int, config string, command []string) (addre
 }
 
 // startBrokers starts Mosquittos that log nothing and drop nothing, each with a bridge from every source.
-func startBrokers(b *testing.B, n int, sources ...string) (addresses []string) {
+func startBrokers(b *testing.B, n int, settings string, sources ...string) (addresses []string) {
 	ports, err := harness.FreePorts(n)
 	check(b, err)
 	path, err := exec.LookPath("mosquitto")
@@ -64,7 +64,7 @@ func startBrokers(b *testing.B, n int, sources ...string) (addresses []string) {
 	}
 	for _, port := range ports {
 		config := "user root\nallow_anonymous true\nlog_dest none\nset_tcp_nodelay true\nmax_queued_messages 0\n"
-		config += fmt.Sprintf("listener %d 127.0.0.1\n", port)
+		config += settings + fmt.Sprintf("listener %d 127.0.0.1\n", port)
 		for i, source := range sources {
 			config += fmt.Sprintf("connection b%d\naddress %s\ncleansession true\ntopic devices/# in 1\n", i, source)
 		}
@@ -75,6 +75,19 @@ func startBrokers(b *testing.B, n int, sources ...string) (addresses []string) {
 		address, _ := startServer(b, port, config, command)
 		addresses = append(addresses, address)
 	}
+	return addresses
+}
+
+// startHAProxy returns an address for each broker that leads there.
+func startHAProxy(b *testing.B, brokers []string) (addresses []string) {
+	ports, err := harness.FreePorts(len(brokers))
+	check(b, err)
+	config := "global\n maxconn 100\ndefaults\n mode tcp\n timeout connect 5s\n timeout client 1h\n timeout server 1h\n"
+	for i, broker := range brokers {
+		addresses = append(addresses, fmt.Sprint("127.0.0.1:", ports[i]))
+		config += fmt.Sprintf("listen b%d\n bind %s\n server b %s\n", i, addresses[i], broker)
+	}
+	startServer(b, ports[0], config, pinMiddle("/usr/sbin/haproxy", "-f"))
 	return addresses
 }
 
