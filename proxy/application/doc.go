@@ -8,10 +8,15 @@
 //	session.go, ending.go  one application: reading its packets; closing
 //	legs.go, dial.go       which legs exist; connecting them
 //	link.go                one connection of a leg
-//	deliver.go             messages to the application
+//	deliver.go, inbox.go   messages to the application; their memory
+//	identifiers.go         their packet identifiers, and so the window
+//	copies.go, overlap.go  one copy from several brokers, and for several filters
 //	publish.go, batch.go   messages from the application
 //	route.go               which legs get them
+//	undeliverable.go       refusing them in MQTT 3.1.1
 //	subscribe.go           subscriptions on all legs
+//	filters.go             the set of filters
+//	bridge.go              Mosquitto bridges
 //	record.go, claim.go    the replicated part of a session; takeover
 //
 // DESIGN.md has the reasons, the locks and the invariants.
