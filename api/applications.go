@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/http"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -28,6 +29,11 @@ type unsubscribingApplications interface {
 	UnsubscribeRemoved(ctx context.Context, record *fsm.Application) *client.Finding
 }
 
+// pagingApplications are Applications that list any number of filters. found is false for an unknown application.
+type pagingApplications interface {
+	ListApplicationFilters(ctx context.Context, id, after string) (page client.FilterList, found bool)
+}
+
 // ApplicationPath is the part of a path that names an application.
 type ApplicationPath struct {
 	Application string `path:"application" doc:"Id of an application, as in the list"`
@@ -36,11 +42,13 @@ type ApplicationPath struct {
 func (a *API) registerApplications() {
 	const path = "/v1/applications/{application}"
 	register(a, RoleRead,
-		read("list-applications", "/v1/applications", "List applications that are connected or have a persistent session"),
+		read("list-applications", "/v1/applications", "List applications that are connected, persistent or lately failed"),
 		func(ctx context.Context, _ *struct{}) (*answer[client.ApplicationList], error) {
 			return list(a.tables.Index(), a.listApplications(ctx, "")), nil
 		})
 	register(a, RoleRead, read("get-application", path, "Get an application with its filters and legs"), a.getApplication)
+	register(a, RoleRead, read("list-application-filters", path+"/filters", "List all filters of an application, in pages"),
+		a.listApplicationFilters)
 	register(a, RoleOperate,
 		op("remove-application", http.MethodDelete, path, "Disconnect an application and forget its subscriptions"),
 		a.removeApplication)
@@ -55,14 +63,36 @@ func (a *API) listApplications(ctx context.Context, id string) client.Applicatio
 
 func (a *API) getApplication(ctx context.Context, in *ApplicationPath) (*answer[client.Application], error) {
 	index, found := a.tables.Index(), a.listApplications(ctx, in.Application)
-	switch {
-	case len(found.Items) > 0 && found.Items[0].ID == in.Application:
+	if len(found.Items) > 0 && found.Items[0].ID == in.Application {
 		return list(index, found.Items[0]), nil
-	case found.Partial:
-		return nil, newProblem(http.StatusServiceUnavailable, client.CodeUnreachable,
+	}
+	return nil, explainMissingApplication(found.Coverage)
+}
+
+func explainMissingApplication(asked client.Coverage) error {
+	if asked.Partial {
+		return newProblem(http.StatusServiceUnavailable, client.CodeUnreachable,
 			"no such application on the gateways that answered, but not all did")
 	}
-	return nil, fsm.NewError(fsm.CodeNotFound, "", "no such application")
+	return fsm.NewError(fsm.CodeNotFound, "", "no such application")
+}
+
+type applicationFiltersInput struct {
+	ApplicationPath
+	Cursor string `query:"cursor" maxLength:"1024" doc:"next_cursor of the previous page"`
+}
+
+func (a *API) listApplicationFilters(ctx context.Context, in *applicationFiltersInput) (*answer[client.FilterList], error) {
+	paging, ok := a.opts.Applications.(pagingApplications)
+	if !ok || !utf8.ValidString(in.Application) {
+		return nil, explainMissingApplication(client.Coverage{})
+	}
+	index := a.tables.Index()
+	page, found := paging.ListApplicationFilters(ctx, in.Application, strings.ToValidUTF8(in.Cursor, ""))
+	if !found {
+		return nil, explainMissingApplication(page.Coverage)
+	}
+	return list(index, page), nil
 }
 
 type removeApplicationInput struct {

@@ -133,7 +133,7 @@ func TestConsistencyIsDocumented(t *testing.T) {
 			}
 		}
 	}
-	if found != 25 {
+	if found != 26 {
 		t.Errorf("%d operations take a consistency", found)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/locate"
 	"github.com/turnout-mqtt/turnout/proxy"
+	"github.com/turnout-mqtt/turnout/proxy/connlog"
 )
 
 // buildApplications makes the listeners of applications, the router for their messages, and the overview for operators.
@@ -26,10 +27,12 @@ func (n *Node) buildApplications(o Options, mux rpc.Mux) (err error) {
 	if n.listeners, err = n.newApplicationServer(o); err != nil {
 		return err
 	}
+	n.listeners.ReportRefusedConnects(n.noteRefusedApplication)
 	n.fence.WatchGroups(n.listeners.KeepsMessagesFor)
 	n.applications = applications.Overview{
 		Tables: n.tables, Peer: n.peer, ListLocal: n.listApplications, DisconnectLocal: n.listeners.Disconnect,
 		ListReordered: n.listeners.ListReordered, TakeUnsubscribed: n.listeners.TakeUnsubscribed,
+		ListFilters: n.listeners.ListFilters, ListFailures: n.listFailures, ForgetFailures: n.listeners.ForgetFailures,
 		DialChannel: n.commander.DialChannel, IsConnectedAt: n.isConnectedAt,
 		Devices: connectedDevices{n.gateway}, ListOccupied: n.fleet.ListOccupied,
 	}
@@ -80,9 +83,10 @@ func (g runningGateways) Alive(id fsm.GatewayID) bool { return g.locator.IsRunni
 // listApplications describes the applications of this gateway for the admin API.
 func (n *Node) listApplications() (list []client.Application) {
 	topo := n.tables.Topology()
-	for _, s := range n.listeners.Statuses() {
+	for _, s := range n.listeners.Summaries() {
 		a := client.Application{
-			Listener: s.Key.Listener, User: s.Key.User, ClientID: s.Key.ClientID, Persistent: s.Persistent, Filters: s.Filters,
+			Listener: s.Key.Listener, User: s.Key.User, ClientID: s.Key.ClientID, Persistent: s.Persistent,
+			FilterCount: s.FilterCount,
 			Connection: &client.ApplicationConnection{
 				Gateway: n.config.Name, Remote: s.Remote, Protocol: s.Protocol, Since: s.Since.UTC(),
 				Received: s.Received, Published: s.Published, Refused: s.Refused, LastRefusal: s.LastRefusal,
@@ -112,6 +116,24 @@ func (n *Node) listApplications() (list []client.Application) {
 		list = append(list, a)
 	}
 	return list
+}
+
+func (n *Node) listFailures() (list []applications.Failure) {
+	for _, f := range n.listeners.ListFailures() {
+		list = append(list, applications.Failure{
+			Application: f.Key, Reason: f.Reason, Dropped: f.Dropped, Count: f.Count, LastMillis: f.Last.UnixMilli(),
+			Detail: f.Detail, Remedy: f.Remedy,
+		})
+	}
+	return list
+}
+
+// noteRefusedApplication shows a refused application where refused devices are: in the connection log and the events.
+func (n *Node) noteRefusedApplication(e connlog.Entry) {
+	if log := n.gateway.Connections(); log != nil {
+		n.fleet.Events().NoteConnections([]connlog.Entry{e}, 0)
+		log.Add(e)
+	}
 }
 
 func (n *Node) startApplicationDuties(ctx context.Context) {

@@ -22,7 +22,7 @@ func (n *Node) newAssessor() *assess.Assessor {
 }
 
 func (n *Node) listAllApplications(ctx context.Context) client.ApplicationList {
-	return n.applications.ListApplications(ctx, "")
+	return n.applications.ListSessions(ctx)
 }
 
 func (n *Node) findConnected(ctx context.Context, keys []fsm.DeviceKey) []bool {

@@ -103,7 +103,7 @@ var rooms = map[string]room{
 	"node/upstream/driver": {[]string{"fsm", "proxy/cause", "proxy/dial", "proxy/textfile"}, "what all broker products share; it knows none of them"},
 	"node/upstream/emqx":   {[]string{"fsm", "node/upstream/driver", "node/upstream/internal/census"}, "one product's API; polling and commands are the same for all"},
 
-	"proxy/application":         {[]string{"fsm", "proxy/application/packet", "proxy/application/preface", "proxy/cause", "proxy/listen", "proxy/mqtt", "proxy/proxyheader", "proxy/route"}, "where devices are and how gateways talk is behind interfaces"},
+	"proxy/application":         {[]string{"fsm", "proxy/application/packet", "proxy/application/preface", "proxy/cause", "proxy/connlog", "proxy/listen", "proxy/mqtt", "proxy/proxyheader", "proxy/route"}, "where devices are and how gateways talk is behind interfaces"},
 	"proxy/internal/wire":       {nil, "ground floor: lengths, strings and properties, whatever packet has them"},
 	"proxy/application/packet":  {[]string{"proxy/internal/wire", "proxy/mqtt"}, "packets, whoever sends them"},
 	"proxy/application/preface": {[]string{"proxy/event", "proxy/mqtt", "proxy/proxyheader", "proxy/websocket"}, "the transports of device listeners on a blocking connection"},

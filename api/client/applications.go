@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// Application is a client of an application listener that is connected, or that has a persistent session.
+// Application is a client of an application listener that is connected, has a persistent session, or had a failure in
+// the last hour.
 type Application struct {
 	ID       string `json:"id" doc:"Made of listener, user and client identifier; the same on every gateway"`
 	ClientID string `json:"client_id"`
@@ -23,7 +24,7 @@ type Application struct {
 	LegCount    int              `json:"leg_count" doc:"Clusters and separate nodes that it should hear"`
 	MissingLegs int              `json:"missing_legs" doc:"Of these, the ones that it misses"`
 	Problem     string           `json:"problem,omitempty" doc:"The first missing leg, and why"`
-	Filters     []string         `json:"filters,omitempty" doc:"Not in lists"`
+	Filters     []string         `json:"filters,omitempty" doc:"Not in lists. Sorted, and at most the first 1024"`
 	Legs        []ApplicationLeg `json:"legs,omitempty" doc:"Not in lists"`
 
 	Clusters []string `json:"clusters,omitempty" doc:"As its listener lists them; * stands for all"`
@@ -32,6 +33,19 @@ type Application struct {
 
 	Unacknowledged []string `json:"unacknowledged,omitempty" doc:"Legs with a message that its connection has yet to acknowledge"`
 	Missing        []string `json:"missing,omitempty" doc:"Legs that its connection misses now"`
+
+	Failures []ApplicationFailure `json:"failures,omitempty" doc:"What did not get through in the last hour, the latest first"`
+}
+
+// ApplicationFailure counts the messages and filters of an application that did not get through for one reason, at all
+// gateways and over all its connections.
+type ApplicationFailure struct {
+	Outcome string    `json:"outcome" enum:"refused,dropped" doc:"dropped: the message was acknowledged or taken, and will never arrive"`
+	Reason  string    `json:"reason" doc:"As in turnout_application_refusals_total"`
+	Count   uint64    `json:"count"`
+	Last    time.Time `json:"last"`
+	Detail  string    `json:"detail" doc:"Topic or filter of the last one, and the cause"`
+	Remedy  string    `json:"remedy,omitempty" doc:"The setting that would accept them"`
 }
 
 // ApplicationConnection is the present connection of an application. Its counters start at 0.
@@ -61,6 +75,13 @@ type ApplicationList struct {
 	Coverage
 }
 
+// FilterList is one page of an application's filters, sorted.
+type FilterList struct {
+	Items      []string `json:"items" nullable:"false"`
+	NextCursor string   `json:"next_cursor,omitempty" doc:"Missing on the last page"`
+	Coverage
+}
+
 // TopicSettings say where the messages of applications go.
 type TopicSettings struct {
 	DeviceTopics []string    `json:"device_topics" nullable:"false" doc:"Templates in force; {key} is the device key"`
@@ -82,6 +103,11 @@ func (c *Client) Applications(ctx context.Context) (out ApplicationList, err err
 // Application returns the application with this [Application.ID].
 func (c *Client) Application(ctx context.Context, id string) (out Application, err error) {
 	return read[Application](ctx, c, "/v1/applications", []string{id}, nil)
+}
+
+// ApplicationFilters returns a page of an application's filters. cursor is empty, or the NextCursor of the previous page.
+func (c *Client) ApplicationFilters(ctx context.Context, id, cursor string) (FilterList, error) {
+	return read[FilterList](ctx, c, "/v1/applications", []string{id, "filters"}, filters(map[string]string{"cursor": cursor}, 0, 0))
 }
 
 // RemoveApplication disconnects an application and forgets its subscriptions.

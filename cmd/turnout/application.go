@@ -19,7 +19,11 @@ func (a *app) applicationCommand() *cobra.Command {
 
 func (a *app) applicationList() *cobra.Command {
 	c := &cobra.Command{
-		Use: "list", Short: "List applications that are connected or have a persistent session", Args: cobra.NoArgs,
+		Use: "list", Short: "List applications, with the brokers and messages that they miss", Args: cobra.NoArgs,
+		Long: `List the applications that are connected or have a persistent session.
+
+An application also stays in the list for an hour after a gateway has refused or dropped one of its messages or filters.
+Notes below the list name the settings that would accept them. "turnout refusal list" has those that could not connect.`,
 	}
 	return a.readCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {
 		list, err := cl.Applications(ctx)
@@ -33,13 +37,43 @@ func (a *app) applicationList() *cobra.Command {
 		for _, x := range list.Items {
 			rows = append(rows, []string{
 				x.ClientID, x.User, x.Listener, x.State, cmp.Or(x.Connection, &client.ApplicationConnection{}).Gateway,
-				yes(x.Persistent), fmt.Sprintf("%d of %d", x.LegCount-x.MissingLegs, x.LegCount), x.Problem,
+				yes(x.Persistent), fmt.Sprintf("%d of %d", x.LegCount-x.MissingLegs, x.LegCount), describeProblems(&x),
 			})
 		}
 		defer a.warnMissing(ctx, cl, "application list", list.Missing)
+		defer a.noteRemedies(list.Items)
 		head := []string{"CLIENT ID", "USER", "LISTENER", "STATE", "GATEWAY", "PERSISTENT", "LEGS", "PROBLEM"}
 		return a.printTable("application list", head, rows, "LISTENER", "GATEWAY", "PERSISTENT")
 	})
+}
+
+// describeProblems puts the first missing leg and the failures of an application into one line.
+func describeProblems(x *client.Application) string {
+	var texts []string
+	if x.Problem != "" {
+		texts = append(texts, x.Problem)
+	}
+	for _, f := range x.Failures {
+		texts = append(texts, describeFailure(f))
+	}
+	return strings.Join(texts, "; ")
+}
+
+func describeFailure(f client.ApplicationFailure) string {
+	return fmt.Sprintf("%d %s (%s), last at %s: %s", f.Count, f.Outcome, f.Reason, f.Last.UTC().Format(time.RFC3339), f.Detail)
+}
+
+// noteRemedies prints each remedy once. In the table, a narrow terminal would cut it off.
+func (a *app) noteRemedies(list []client.Application) {
+	printed := map[string]bool{}
+	for _, x := range list {
+		for _, f := range x.Failures {
+			if f.Remedy != "" && !printed[f.Reason] {
+				printed[f.Reason] = true
+				fmt.Fprintf(a.stderr, "turnout: application list: %s: %s\n", cell(f.Reason), cell(f.Remedy))
+			}
+		}
+	}
 }
 
 // findApplication returns the id of the one application that has this id or client identifier.
@@ -73,12 +107,17 @@ func (a *app) applicationShow() *cobra.Command {
 		Use: "show CLIENT_ID", Short: "Show an application with its filters, and its state at each cluster",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeApplication,
 	}
+	allFilters := c.Flags().Bool("all-filters", false, "show all filters instead of the first 1024")
 	return a.readCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		id, err := findApplication(ctx, cl, args[0])
 		if err != nil {
 			return err
 		}
 		x, err := cl.Application(ctx, id)
+		if err == nil && *allFilters && len(x.Filters) < x.FilterCount {
+			x.Filters, err = listAllFilters(ctx, cl, id)
+			x.FilterCount = len(x.Filters)
+		}
 		if err != nil {
 			return err
 		}
@@ -88,6 +127,9 @@ func (a *app) applicationShow() *cobra.Command {
 		if err := a.printFields(applicationFields(&x)); err != nil {
 			return err
 		}
+		if len(x.Legs) == 0 {
+			return nil
+		}
 		var rows [][]string
 		for _, l := range x.Legs {
 			rows = append(rows, []string{l.Name, yes(l.Connected), yes(l.Subscribed), cmp.Or(l.Problem, l.Warning)})
@@ -95,6 +137,15 @@ func (a *app) applicationShow() *cobra.Command {
 		fmt.Fprintln(a.stdout)
 		return a.printTable("application show", []string{"LEG", "CONNECTED", "SUBSCRIBED", "PROBLEM"}, rows)
 	})
+}
+
+func listAllFilters(ctx context.Context, cl *client.Client, id string) (all []string, _ error) {
+	for cursor := ""; ; {
+		page, err := cl.ApplicationFilters(ctx, id, cursor)
+		if all, cursor = append(all, page.Items...), page.NextCursor; err != nil || cursor == "" {
+			return all, err
+		}
+	}
 }
 
 func applicationFields(x *client.Application) []field {
@@ -120,6 +171,12 @@ func applicationFields(x *client.Application) []field {
 	for _, filter := range x.Filters {
 		fields = append(fields, field{"filter", filter})
 	}
+	if more := x.FilterCount - len(x.Filters); more > 0 {
+		fields = append(fields, field{"filters", fmt.Sprintf("%d more; --all-filters shows them", more)})
+	}
+	for _, f := range x.Failures {
+		fields = append(fields, field{"problem", describeFailure(f)}, field{"remedy", f.Remedy})
+	}
 	return fields
 }
 
@@ -127,7 +184,8 @@ func (a *app) applicationRemove() *cobra.Command {
 	c := &cobra.Command{
 		Use: "remove CLIENT_ID", Short: "Disconnect an application and forget its subscriptions",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeApplication,
-		Long: `Disconnect an application and forget its subscriptions. Moves no longer wait for it.
+		Long: `Disconnect an application and forget its subscriptions. Moves no longer wait for it, and its refused and
+dropped messages leave the list and the alarms.
 
 The gateway unsubscribes its filters at the brokers: through its connection or, for an absent member of a $share group,
 with the MQTT credential of each cluster's channel. The command names the brokers that keep them. Its sessions there stay

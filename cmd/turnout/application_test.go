@@ -16,16 +16,27 @@ func TestApplicationVerbs(t *testing.T) {
 		Legs: []client.ApplicationLeg{{Name: "east", Problem: "down"}, {Name: "west", Connected: true, Subscribed: true}},
 	}
 	twin := client.Application{ID: "b2", ClientID: "billing", Listener: "apps", State: "away"}
+	hub := client.Application{
+		ID: "c3", ClientID: "hub", Listener: "apps", State: "away", FilterCount: 20_000, Filters: []string{"a"},
+		Failures: []client.ApplicationFailure{
+			{Outcome: "dropped", Reason: "other_topic", Count: 1, Last: time.Unix(1e9, 0), Detail: "b", Remedy: "--other-topics"},
+			{Outcome: "refused", Reason: "other_topic", Count: 2, Last: time.Unix(1e9, 0), Detail: "c", Remedy: "--other-topics"},
+		},
+	}
 	var all strings.Builder
 	for _, line := range []string{
 		"application list", "application show billing", "application show a1", "application remove b2",
 		"application remove nobody", "move resume 7 --force", "settings set --other-topics west",
-		"settings set --device-topics default --other-topics cluster:west",
+		"settings set --device-topics default --other-topics cluster:west", "application show hub",
+		"application show hub --all-filters",
 	} {
 		g := newGateway(t, map[string][]answer{
-			"GET /v1/applications":    ok(client.ApplicationList{Items: []client.Application{billing, twin}}),
+			"GET /v1/applications":    ok(client.ApplicationList{Items: []client.Application{billing, twin, hub}}),
 			"GET /v1/applications/a1": ok(billing), "DELETE /v1/applications/b2": ok(written),
 			"POST /v1/moves/7/resume": ok(written), "PATCH /v1/settings": ok(written),
+			"GET /v1/applications/c3": ok(hub),
+			"GET /v1/applications/c3/filters": append(
+				ok(client.FilterList{Items: []string{"a"}, NextCursor: "a"}), ok(client.FilterList{Items: []string{"b"}})...),
 		})
 		args := strings.Fields(line)
 		all.WriteString(transcript(g, args, run(t, []string{"TURNOUT_URL=" + g.URL}, "", args...)))

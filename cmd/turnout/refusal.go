@@ -23,7 +23,7 @@ func (a *app) refusalList() *cobra.Command {
 	var by string
 	c := &cobra.Command{
 		Use: "list", Short: "List the devices that all gateways refused lately, and why", Args: cobra.NoArgs,
-		Long: `List the devices that all gateways refused lately, and why. What happened to a device several times in the same way is one line.`,
+		Long: `List the devices and applications that all gateways refused lately, and why. Equal refusals of a client share one line.`,
 	}
 	f := c.Flags()
 	f.DurationVar(&q.Since, "since", 0, "only refusals in this `TIME` before now, for example 12h")

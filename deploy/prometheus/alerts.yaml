@@ -485,6 +485,20 @@ groups:
           summary: "An application on {{ $labels.instance }} may have got messages in another order"
           description: "A device changed brokers while its messages waited. turnout status names the application."
           runbook: docs/alerts.md#turnoutapplicationorder
+      - alert: TurnoutApplicationRefused
+        expr: turnout_alarm{alarm="application_refused"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses messages or filters of an application"
+          description: "The application may not know. turnout application list names the setting that would accept them."
+          runbook: docs/alerts.md#turnoutapplicationrefused
+      - alert: TurnoutApplicationDropped
+        expr: turnout_alarm{alarm="application_dropped"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has dropped messages to or from an application"
+          description: "They will never arrive, and their senders do not know. turnout application list has the cause."
+          runbook: docs/alerts.md#turnoutapplicationdropped
       - alert: TurnoutApplicationAway
         expr: turnout_alarm{alarm="application_away"} == 1
         labels: {severity: warning}

@@ -69,6 +69,9 @@ func (o *Overview) WatchConnections(ctx context.Context) {
 		}
 		o.Peer.SetAlarm(peer.AlarmApplicationLeg, seen.describeLasting(list))
 		o.Peer.SetAlarm(peer.AlarmApplicationOrder, o.describeReordered())
+		failures := o.listLocalFailures()
+		o.Peer.SetAlarm(peer.AlarmApplicationRefused, describeFailures(failures, false))
+		o.Peer.SetAlarm(peer.AlarmApplicationDropped, describeFailures(failures, true))
 	})
 }
 
@@ -143,6 +146,10 @@ func (o *Overview) Lead(ctx context.Context) {
 func (o *Overview) isAlive(id fsm.GatewayID) bool {
 	gossip, ok := o.Peer.(interface{ Alive(fsm.GatewayID) bool })
 	return ok && gossip.Alive(id)
+}
+
+func (o *Overview) missesRunningGateway(coverage client.Coverage) bool {
+	return slices.ContainsFunc(coverage.Missing, func(g string) bool { return o.isAlive(fsm.GatewayID(g)) })
 }
 
 // planCorrection returns the command that brings a record up to date, nil if it is. A gateway that crashes cannot

@@ -1,6 +1,6 @@
 // Package applications shows the applications of all gateways to operators. It joins the replicated records with what
-// each gateway says about its connections, raises the alarms for missing legs and unheard devices, and on the leader
-// tidies up the records. It unsubscribes removed applications at their brokers. It carries no messages.
+// each gateway says about its connections, raises the alarms for missing legs, failed messages and unheard devices,
+// and on the leader tidies up the records. It unsubscribes removed applications at their brokers. It carries no messages.
 package applications
 
 import (
@@ -12,6 +12,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -46,9 +47,16 @@ type Peer interface {
 type Overview struct {
 	Tables *fsm.Tables
 	Peer   Peer
-	// ListLocal returns the applications that are connected to this gateway, with connection, filters and legs.
+	// ListLocal returns the applications that are connected to this gateway, with connection and legs. It is called
+	// each second, so it only counts their filters, unless ListFilters is nil.
 	ListLocal       func() []client.Application
 	DisconnectLocal func(fsm.ApplicationID) bool
+	// ListFilters returns the filters of one of them, in any order. It may be nil.
+	ListFilters func(fsm.ApplicationID) []string
+	// ListFailures returns what this gateway has lately refused or dropped, also for applications that have left.
+	// ForgetFailures removes an application from that list. Both may be nil.
+	ListFailures   func() []Failure
+	ForgetFailures func(fsm.ApplicationID)
 	// ListReordered returns the client IDs of those that lately got messages in an uncertain order. It may be nil.
 	ListReordered func() []string
 
@@ -76,6 +84,8 @@ func (o *Overview) Calls() map[string]peer.Call {
 	listCall.Serve(mux, o.answerList)
 	disconnectCall.Serve(mux, o.answerDisconnect)
 	unsubscribedCall.Serve(mux, o.answerUnsubscribed)
+	filtersCall.Serve(mux, o.answerFilters)
+	failuresCall.Serve(mux, o.answerFailures)
 	audiencesCall.Serve(mux, o.answerAudiences)
 	if o.Devices != nil {
 		displacedCall.Serve(mux, o.answerDisplaced)
@@ -95,7 +105,7 @@ func hashID(id fsm.ApplicationID) string {
 
 // summarize fills the fields that follow from the others. Without detail, it drops filters and legs.
 func summarize(a client.Application, detail bool) client.Application {
-	a.ID, a.FilterCount, a.LegCount = hashID(identify(&a)), len(a.Filters), len(a.Legs)
+	a.ID, a.FilterCount, a.LegCount = hashID(identify(&a)), max(a.FilterCount, len(a.Filters)), len(a.Legs)
 	for _, leg := range a.Legs {
 		if leg.Problem != "" {
 			a.MissingLegs, a.Problem = a.MissingLegs+1, cmp.Or(a.Problem, leg.Name+": "+leg.Problem)
@@ -110,8 +120,11 @@ func summarize(a client.Application, detail bool) client.Application {
 // answerList returns a list that is partial if the rest does not fit into an answer.
 func (o *Overview) answerList(_ context.Context, id []byte) (out client.ApplicationList, _ error) {
 	for _, a := range o.ListLocal() {
-		if a = summarize(a, len(id) > 0); len(id) == 0 || a.ID == string(id) {
-			a.State = stateConnected
+		a = summarize(a, len(id) > 0)
+		if a.ID == string(id) {
+			a.Filters = selectShown(o.listFilters(&a))
+		}
+		if a.State = stateConnected; len(id) == 0 || a.ID == string(id) {
 			out.Items = append(out.Items, a)
 		}
 	}
@@ -120,7 +133,11 @@ func (o *Overview) answerList(_ context.Context, id []byte) (out client.Applicat
 		if err != nil || len(b) <= peer.MaxCallReply {
 			return out, err
 		}
-		out.Items, out.Partial = out.Items[:len(out.Items)/2], true
+		if first := &out.Items[0]; len(first.Filters) > 0 {
+			first.Filters = first.Filters[:len(first.Filters)/2]
+		} else {
+			out.Items, out.Partial = out.Items[:len(out.Items)/2], true
+		}
 	}
 }
 
@@ -128,6 +145,11 @@ func (o *Overview) answerDisconnect(_ context.Context, hash []byte) (rpc.None, e
 	for _, a := range o.ListLocal() {
 		if id := identify(&a); hashID(id) == string(hash) {
 			o.DisconnectLocal(id)
+		}
+	}
+	for _, f := range o.listLocalFailures() {
+		if o.ForgetFailures != nil && hashID(f.Application) == string(hash) {
+			o.ForgetFailures(f.Application)
 		}
 	}
 	return rpc.None{}, nil
@@ -149,8 +171,43 @@ func (o *Overview) DisconnectEverywhere(ctx context.Context, id fsm.ApplicationI
 	return unconfirmed
 }
 
-// ListApplications implements api.Applications.
+// ListApplications implements api.Applications. An application that has left stays in the list while a gateway remembers
+// a failure of it.
 func (o *Overview) ListApplications(ctx context.Context, id string) client.ApplicationList {
+	var failures map[fsm.ApplicationID][]client.ApplicationFailure
+	var missing []string
+	var asking sync.WaitGroup
+	asking.Go(func() { failures, missing = o.gatherFailures(ctx, id) })
+	found, coverage := o.gatherSessions(ctx, id)
+	asking.Wait()
+	for key, list := range failures {
+		a, known := found[key]
+		if !known {
+			a = client.Application{Listener: key.Listener, User: key.User, ClientID: key.ClientID, State: stateAway}
+			if a.ID = hashID(key); o.missesRunningGateway(coverage) {
+				a.State = stateUnknown
+			}
+		}
+		a.Failures = list
+		found[key] = a
+	}
+	for _, gateway := range missing {
+		if !slices.Contains(coverage.Missing, gateway) {
+			coverage.Missing, coverage.Partial = append(coverage.Missing, gateway), true
+		}
+	}
+	return sortApplications(found, coverage)
+}
+
+// ListSessions lists the applications that are connected or have a persistent session, without their failures.
+func (o *Overview) ListSessions(ctx context.Context) client.ApplicationList {
+	return sortApplications(o.gatherSessions(ctx, ""))
+}
+
+// gatherSessions joins the connected applications with the records of the others.
+func (o *Overview) gatherSessions(
+	ctx context.Context, id string,
+) (map[fsm.ApplicationID]client.Application, client.Coverage) {
 	found, coverage := o.gatherConnected(ctx, id)
 	topo, now := o.Tables.Topology(), time.Now().UnixMilli()
 	for _, record := range topo.Applications {
@@ -158,11 +215,18 @@ func (o *Overview) ListApplications(ctx context.Context, id string) client.Appli
 			continue
 		}
 		a := summarize(describeRecord(topo, record), id != "")
+		if id != "" {
+			a.Filters = selectShown(listStoredFilters(record))
+		}
 		if record.Left == 0 && slices.Contains(coverage.Missing, string(record.Gateway)) {
 			a.State = stateUnknown
 		}
 		found[record.ID] = a
 	}
+	return found, coverage
+}
+
+func sortApplications(found map[fsm.ApplicationID]client.Application, coverage client.Coverage) client.ApplicationList {
 	out := client.ApplicationList{Items: []client.Application{}, Coverage: coverage}
 	for _, id := range slices.SortedFunc(maps.Keys(found), fsm.ApplicationID.Compare) {
 		out.Items = append(out.Items, found[id])
@@ -194,7 +258,7 @@ func (o *Overview) gatherConnected(
 	return found, coverage
 }
 
-// describeRecord describes an application that is not connected.
+// describeRecord describes an application that is not connected. It only counts the filters.
 func describeRecord(topo *fsm.Topology, record *fsm.Application) client.Application {
 	id := record.ID
 	a := client.Application{Listener: id.Listener, User: id.User, ClientID: id.ClientID, Persistent: true}
@@ -204,9 +268,7 @@ func describeRecord(topo *fsm.Topology, record *fsm.Application) client.Applicat
 			a.Expires = new(a.Left.Add(time.Duration(record.ExpirySeconds) * time.Second))
 		}
 	}
-	for _, f := range record.Filters {
-		a.Filters = append(a.Filters, f.Filter)
-	}
+	a.FilterCount = len(record.Filters)
 	for _, name := range record.Clusters {
 		a.Clusters = append(a.Clusters, string(name))
 	}

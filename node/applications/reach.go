@@ -41,8 +41,10 @@ type displacement struct {
 // topic reads as the topics of one device. Most moves do not concern them.
 func newAudience(templates []fsm.TopicTemplate, clientID string, clusters []fsm.ClusterName, filters []string) audience {
 	a := audience{ClientID: fmt.Sprintf("%.64s", clientID), Clusters: clusters}
+	listsAll := slices.Contains(clusters, fsm.AllClusters)
 	for _, filter := range filters {
 		switch rest, shared := packet.CutShare(filter); {
+		case listsAll && !shared: // it misses no device, and stands in only for members of its groups
 		case !hasWildcard(rest) || namesOneDevice(templates, rest):
 		case shared:
 			a.Shared = append(a.Shared, xxhash.Sum64String(filter))
@@ -50,7 +52,22 @@ func newAudience(templates []fsm.TopicTemplate, clientID string, clusters []fsm.
 			a.Filters = append(a.Filters, xxhash.Sum64String(filter))
 		}
 	}
+	a.Filters, a.Shared = foldHashes(a.Filters), foldHashes(a.Shared)
 	return a
+}
+
+// foldHashes replaces a long list with one hash, so that hubs fit into the answer of their gateway. Only an application
+// with the same filters then stands in.
+func foldHashes(hashes []uint64) []uint64 {
+	const maxHashes = 1024
+	if len(hashes) <= maxHashes {
+		return hashes
+	}
+	var sum uint64
+	for _, hash := range hashes {
+		sum += hash
+	}
+	return []uint64{sum}
 }
 
 func hasWildcard(filter string) bool { return strings.ContainsAny(filter, "+#") }
@@ -112,7 +129,7 @@ func (o *Overview) answerAudiences(context.Context, rpc.None) (list []audience, 
 		for _, name := range a.Clusters {
 			clusters = append(clusters, fsm.ClusterName(name))
 		}
-		list = append(list, newAudience(templates, a.ClientID, clusters, a.Filters))
+		list = append(list, newAudience(templates, a.ClientID, clusters, o.listFilters(&a)))
 	}
 	return list, nil
 }
@@ -202,11 +219,7 @@ func (o *Overview) describeUnreached(ctx context.Context) (text string, complete
 	audiences, complete := gatherLists(ctx, o, audiencesCall)
 	templates := topo.DeviceTopics()
 	for _, record := range topo.Applications {
-		var filters []string
-		for _, f := range record.Filters {
-			filters = append(filters, f.Filter)
-		}
-		audiences = append(audiences, newAudience(templates, record.ID.ClientID, record.Clusters, filters))
+		audiences = append(audiences, newAudience(templates, record.ID.ClientID, record.Clusters, listStoredFilters(record)))
 	}
 	missesCluster := func(a audience) bool {
 		return len(a.Filters)+len(a.Shared) > 0 &&

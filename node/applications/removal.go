@@ -145,8 +145,7 @@ func (o *Overview) UnsubscribeRemoved(ctx context.Context, record *fsm.Applicati
 // checkAbsent returns an error unless it is known that an application has no record and no connection.
 func (o *Overview) checkAbsent(ctx context.Context, id fsm.ApplicationID) error {
 	found, coverage := o.gatherConnected(ctx, hashID(id))
-	silent := slices.ContainsFunc(coverage.Missing, func(g string) bool { return o.isAlive(fsm.GatewayID(g)) })
-	if len(found) > 0 || silent || o.Tables.Topology().Application(id) != nil {
+	if len(found) > 0 || o.missesRunningGateway(coverage) || o.Tables.Topology().Application(id) != nil {
 		return errReturned
 	}
 	return nil

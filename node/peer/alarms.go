@@ -52,6 +52,9 @@ const (
 	AlarmApplicationOrder = "application_order" // it may have got the messages of a device in another order
 	AlarmRemovedNode      = "removed_node"      // devices of this gateway are connected to a node that the tables no longer have
 
+	AlarmApplicationRefused = "application_refused" // this gateway has refused a message or filter of an application
+	AlarmApplicationDropped = "application_dropped" // it has taken a message to or from an application, and dropped it
+
 	// Only the leader raises these.
 	AlarmApplicationAway  = "application_away"  // a cluster lacks the subscriptions of an absent application
 	AlarmApplicationReach = "application_reach" // devices went to a cluster that an application does not list

@@ -1,8 +1,12 @@
 package application
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
 
-// Reasons for refusing a message or a filter, as labels.
+	"github.com/turnout-mqtt/turnout/proxy/connlog"
+)
+
+// Reasons for refusing a message or a filter, as labels. Each needs a line in remedies.
 const (
 	reasonUnknownDevice = "unknown_device"
 	reasonOtherTopic    = "other_topic"
@@ -13,14 +17,19 @@ const (
 	reasonFilter        = "bad_filter"
 	reasonTooMany       = "too_many_filters"
 	reasonNotStored     = "not_stored"
+	reasonBadPacket     = "bad_packet"
 	reasonOverflow      = "overflow"
 )
 
-// metrics is a prometheus.Collector. It reads the gauges from the sessions at each scrape.
+// metrics has what a Server counts for operators. It is a prometheus.Collector, and reads the gauges from the sessions
+// at each scrape.
 type metrics struct {
-	srv                                        *Server
-	connects, closed, messages, refusals, gaps *prometheus.CounterVec
-	sessions, legs                             *prometheus.Desc
+	srv                                               *Server
+	connects, closed, messages, refusals, drops, gaps *prometheus.CounterVec
+	sessions, legs                                    *prometheus.Desc
+
+	failures       failureLog
+	noteConnection func(connlog.Entry)
 }
 
 func newMetrics(srv *Server) *metrics {
@@ -29,11 +38,12 @@ func newMetrics(srv *Server) *metrics {
 		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
 	}
 	return &metrics{
-		srv:      srv,
+		srv: srv, failures: failureLog{entries: map[failureKey]*Failure{}}, noteConnection: func(connlog.Entry) {},
 		connects: counter("turnout_application_connects_total", "Connections of applications by result.", "result"),
 		closed:   counter("turnout_application_disconnects_total", "Ended connections of applications.", "reason"),
 		messages: counter("turnout_application_messages_total", "Messages to and from applications.", "direction"),
 		refusals: counter("turnout_application_refusals_total", "Refused messages and filters.", "reason"),
+		drops:    counter("turnout_application_drops_total", "Messages that were taken and then dropped.", "reason"),
 		gaps:     counter("turnout_application_gaps_total", "Reconnects at which a broker no longer had the session."),
 		sessions: prometheus.NewDesc("turnout_application_sessions", "Connected applications.",
 			[]string{"listener"}, nil),
@@ -49,16 +59,14 @@ func (m *metrics) addListener(name string) {
 	m.messages.WithLabelValues(name, "received")
 	m.messages.WithLabelValues(name, "published")
 	m.gaps.WithLabelValues(name)
-	for _, reason := range []string{
-		reasonUnknownDevice, reasonOtherTopic, reasonUnlisted, reasonUnavailable, reasonBroker, reasonTooLarge,
-		reasonFilter, reasonTooMany, reasonNotStored, reasonOverflow,
-	} {
+	for reason := range remedies {
 		m.refusals.WithLabelValues(name, reason)
+		m.drops.WithLabelValues(name, reason)
 	}
 }
 
 func (m *metrics) listCounters() []prometheus.Collector {
-	return []prometheus.Collector{m.connects, m.closed, m.messages, m.refusals, m.gaps}
+	return []prometheus.Collector{m.connects, m.closed, m.messages, m.refusals, m.drops, m.gaps}
 }
 
 // Describe implements prometheus.Collector.
@@ -76,7 +84,7 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 		c.Collect(out)
 	}
 	sessions, working, missing := map[string]float64{}, map[string]float64{}, map[string]float64{}
-	for _, s := range m.srv.Statuses() {
+	for _, s := range m.srv.Summaries() {
 		sessions[s.Key.Listener]++
 		for _, l := range s.Legs {
 			if l.Problem == "" {

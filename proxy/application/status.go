@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/proxy/application/preface"
-	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
 // Status describes an application that is connected to this gateway.
@@ -19,7 +17,8 @@ type Status struct {
 	Remote, Protocol string
 	Since            time.Time
 	Persistent       bool
-	Filters          []string
+	FilterCount      int
+	Filters          []string          // not in summaries
 	Clusters         []fsm.ClusterName // as its listener lists them
 	// Messages to the application, its messages that brokers took, and refused messages and filters.
 	Received, Published, Refused uint64
@@ -44,17 +43,21 @@ type LegStatus struct {
 	Unacknowledged bool // the application has yet to acknowledge a message of this broker
 }
 
-// troubles are the messages and filters of a session that did not get through. The session's lock guards them.
-type troubles struct {
-	refused     uint64
-	lastRefusal string
+// Statuses describes the connected applications with their filters, oldest first.
+func (srv *Server) Statuses() []Status {
+	list := srv.Summaries()
+	for i := range list {
+		list[i].Filters = srv.ListFilters(list[i].Key)
+		slices.Sort(list[i].Filters)
+	}
+	return list
 }
 
-// Statuses describes the connected applications, oldest first.
-func (srv *Server) Statuses() (list []Status) {
+// Summaries is Statuses without the filters, so its cost does not grow with them.
+func (srv *Server) Summaries() (list []Status) {
 	for _, s := range srv.listSessions() {
 		s.mu.Lock()
-		if s.accepted && s.ctx.Err() == nil {
+		if s.isConnected() {
 			list = append(list, s.describe())
 		}
 		s.mu.Unlock()
@@ -63,10 +66,28 @@ func (srv *Server) Statuses() (list []Status) {
 	return list
 }
 
+// ListFilters returns the filters of a connected application, in any order.
+func (srv *Server) ListFilters(key fsm.ApplicationID) (filters []string) {
+	for _, s := range srv.listSessions() {
+		if s.key != key {
+			continue
+		}
+		s.mu.Lock()
+		if s.isConnected() {
+			filters = slices.AppendSeq(make([]string, 0, len(s.subs.filters)), maps.Keys(s.subs.filters))
+		}
+		s.mu.Unlock()
+	}
+	return filters
+}
+
+// isConnected reports whether the application has its CONNACK and is still there. The caller holds s.mu.
+func (s *session) isConnected() bool { return s.accepted && s.ctx.Err() == nil }
+
 func (s *session) describe() Status {
 	status := Status{
 		Key: s.key, Remote: s.client.Remote.String(), Protocol: s.connect.Version.String(), Since: s.since,
-		Persistent: s.expiry > 0, Filters: slices.Sorted(maps.Keys(s.subs.filters)), Clusters: s.listener.Clusters,
+		Persistent: s.expiry > 0, FilterCount: len(s.subs.filters), Clusters: s.listener.Clusters,
 		Received: s.inbound.count, Published: s.outbound.count, Refused: s.refused, LastRefusal: s.lastRefusal,
 	}
 	t := s.srv.opts.Tables.Topology()
@@ -105,8 +126,7 @@ func (l *leg) describe() LegStatus {
 	case l.isFlapping():
 		status.Problem = "the broker keeps closing the connection; " + takeoverAdvice
 	case len(k.denied) > 0:
-		text := slices.Min(slices.Collect(maps.Keys(k.denied)))
-		status.Problem = fmt.Sprintf("the broker refused the filter %.128q with code 0x%02X", text, k.denied[text])
+		status.Problem = describeDenied(k.denied)
 	case l.session.subs.anyShared && !k.shares:
 		status.Problem = silentShare
 	case !l.subscribed && !l.session.subs.changing:
@@ -117,24 +137,21 @@ func (l *leg) describe() LegStatus {
 	return status
 }
 
-// noteRefusal makes a refusal visible, since QoS 0 and MQTT 3.1.1 cannot carry it. The caller holds s.mu.
-func (s *session) noteRefusal(reason, text string) {
-	s.refused++
-	s.srv.metrics.refusals.WithLabelValues(s.listener.Name, reason).Inc()
-	if text != s.lastRefusal && s.srv.logRate.Allow() {
-		s.log.Warn("message or filter refused", "reason", reason, "detail", text)
+// describeDenied names one of the filters that a broker refused. Among a few, it is always the same one.
+func describeDenied(denied map[string]byte) string {
+	const compared = 64
+	first, seen := "", 0
+	for text := range denied {
+		if seen == 0 || text < first {
+			first = text
+		}
+		if seen++; seen == compared {
+			break
+		}
 	}
-	s.lastRefusal = text
-}
-
-// noteDrop makes it visible that a message was acknowledged and will never arrive. The caller holds s.mu.
-func (s *session) noteDrop(reason, text string) { s.noteRefusal(reason, text) }
-
-// noteRefusedConnect makes a refused CONNECT visible. result is the label of its metric.
-func (srv *Server) noteRefusedConnect(l *Listener, client preface.Client, c *mqtt.Connect, result string, err error) {
-	srv.metrics.connects.WithLabelValues(l.Name, result).Inc()
-	if srv.logRate.Allow() {
-		srv.opts.Logger.Warn("application refused",
-			"listener", l.Name, "remote", client.Remote, "connect", *c, "reason", result, "error", err)
+	problem := fmt.Sprintf("the broker refused the filter %.128q with code 0x%02X", first, denied[first])
+	if len(denied) > 1 {
+		problem += fmt.Sprintf(", and %d more", len(denied)-1)
 	}
+	return problem + "; " + remedies[reasonBroker]
 }

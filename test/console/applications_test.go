@@ -71,6 +71,58 @@ func TestMoveThatWaitsForApplication(t *testing.T) {
 	}
 }
 
+// TestRefusedApplications finds the setting that a publisher needed after it has left, a backend that could not connect,
+// and a hub with more filters than its page shows.
+func TestRefusedApplications(t *testing.T) {
+	t.Parallel()
+	s := startStand(t, fleet.Options{Applications: true})
+	s.addCluster("west")
+	connect := func(o harness.DeviceOptions) (*harness.Device, error) {
+		o.Address, o.CleanStart = s.fleet.Gateways()[1].Applications(), true
+		return harness.ConnectDevice(s.ctx, o)
+	}
+	var hub *harness.Device
+	s.written("connect the hub", func() (err error) {
+		o := harness.DeviceOptions{ClientID: "hub"}
+		for i := range 130 {
+			o.Subscribe = append(o.Subscribe, fmt.Sprintf("rooms/%03d", i))
+		}
+		hub, err = connect(o)
+		return err
+	})
+	t.Cleanup(hub.Kill)
+	script, err := connect(harness.DeviceOptions{ClientID: "script"})
+	s.must(err)
+	s.must(script.Publish(s.ctx, harness.Message{Topic: "news/" + evil}))
+	script.Disconnect()
+	for _, n := range s.brokers["west"].Nodes() {
+		n.Refuse(0x86) // bad user name or password
+	}
+	if _, err := connect(harness.DeviceOptions{ClientID: "billing", Version: 5}); err == nil {
+		t.Fatal("the broker has accepted the application")
+	}
+	for _, w := range windows {
+		b := newBrowser(t, s.ctx, s.fleet.Gateways()[0].URL(), w)
+		check := func(name string, texts ...string) {
+			b.sees(texts...)
+			if b.harmless(); *screens != "" {
+				b.pictures(w.name + "-" + name)
+			}
+		}
+		b.open("/")
+		check("refused-alarm", `"script" has 1 refused`, "--other-topics")
+		b.open("/applications")
+		check("refused-list", "1 refused", "news/", "--other-topics")
+		b.clicks("hub")
+		b.sees("rooms/099", "And 30 more")
+		b.open("/applications")
+		b.clicks("script")
+		check("refused-application", "no session", "1 refused", "--other-topics")
+		b.open("/refusals")
+		check("refused-connect", "billing", "Application has wrong credentials", "bad user name or password")
+	}
+}
+
 // TestApplications finds out which cluster an application misses, removes the application, and sets the device topics.
 func TestApplications(t *testing.T) {
 	t.Parallel()

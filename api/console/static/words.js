@@ -30,6 +30,10 @@ const results = {
   shutting_down: ['Gateway was stopping', ''],
   upstream_end: ['Broker closed the connection', 'The broker’s log says why. Often another device uses the same client identifier, or the device sends nothing within its keep-alive.'],
   duplicate: ['Connected again elsewhere', 'If that was not this device, another one uses the same client identifier.'],
+  not_authorized: ['Application not authorized', 'Add it to the listener’s users. If the cause names a broker, check the password and the broker’s access rules.'],
+  bad_credentials: ['Application has wrong credentials', 'Check its user name and password at the broker that the cause names.'],
+  server_unavailable: ['Application cannot be served', 'The cause says which broker or gateway failed.'],
+  transport: ['Application sent no CONNECT', 'The cause says what failed: PROXY header, TLS, WebSocket or a timeout.'],
 }
 
 // resultName names a reason: unknown_device is "Unknown device".

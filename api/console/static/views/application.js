@@ -5,7 +5,7 @@ import { deviceName, number, time } from '../format.js'
 import { ask } from '../form.js'
 import { go } from '../main.js'
 import { at, button, facts, head, notice, section, status, table } from '../ui.js'
-import { showReach, showState } from './applications.js'
+import { failureColumns, failuresTitle, showReach, showState } from './applications.js'
 
 /** @typedef {import('./applications.js').Application} Application */
 
@@ -29,7 +29,8 @@ export async function open(page, { application: id }) {
   const name = deviceName((await page.get(here)).client_id), body = h('div', { class: 'page' })
   const askToRemove = () => ask({
     title: `Remove ${name}`, action: 'Remove', kind: 'danger',
-    text: 'It is disconnected, and moves no longer wait for it. If it connects again, it starts a new session.',
+    text: 'It is disconnected, its refusals and drops are forgotten, and moves no longer wait for it. ' +
+      'If it connects again, it starts a new session.',
     request: () => ({ method: 'DELETE', path: here }),
     submit() {
       notice('The application is removed')
@@ -55,6 +56,7 @@ function showDetails(a) {
   const c = a.connection
   return [
     h('div', { class: 'summary' }, showState(a), showReach(a)),
+    a.failures && section(failuresTitle, table(failuresTitle, failureColumns, a.failures)),
     section('Session', facts([
       ['User', a.user && deviceName(a.user)], ['Listener', a.listener], ['Kind', a.persistent ? 'persistent' : 'clean'],
       ['Left', a.left && time(a.left)], ['Expires', a.expires && time(a.expires)],
@@ -63,8 +65,16 @@ function showDetails(a) {
       ['Gateway', c?.gateway], ['Address', c?.remote], ['MQTT', c?.protocol], ['Since', c && time(c.since)],
       ['Messages', c && `${number(c.received)} received, ${number(c.published)} published`],
       ['Refused', c?.refused ? `${number(c.refused)}, the last one: ${c.last_refusal}` : null],
-      ['Filters', a.filters?.map(filter => h('div', h('code', filter))) || 'none'],
+      ['Filters', showFilters(a)],
     ])),
-    section('Brokers', table('Brokers', columns, a.legs || [])),
+    (a.connection || a.persistent) && section('Brokers', table('Brokers', columns, a.legs || [])),
   ]
+}
+
+/** @param {Application} a */
+function showFilters(a) {
+  const shown = (a.filters || []).slice(0, 100), more = a.filter_count - shown.length
+  if (a.filter_count === 0) return 'none'
+  return [shown.map(filter => h('div', h('code', filter))),
+    more > 0 && h('p', { class: 'muted' }, `And ${number(more)} more; turnout application show --all-filters lists them.`)]
 }

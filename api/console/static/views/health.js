@@ -10,7 +10,10 @@ import { troubleText } from '../words.js'
 const alwaysShown = 4
 
 /** @type {Record<string, string>} */
-const alarmPages = { move: at`/moves`, cluster_down: at`/clusters`, cluster_refusing: at`/refusals` }
+const alarmPages = {
+  move: at`/moves`, cluster_down: at`/clusters`, cluster_refusing: at`/refusals`,
+  application_refused: at`/applications`, application_dropped: at`/applications`,
+}
 
 /** Makes the box. The less urgent problems are folded away, and stay unfolded during updates. */
 export function makeHealthBox() {

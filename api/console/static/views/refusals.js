@@ -25,7 +25,7 @@ export async function open(page) {
       { name: 'From', kind: 'wide', sortKey: c => c.remote || '', cell: c => c.remote },
     ],
   })
-  page.element.append(head('Refusals', { note: 'Devices that wanted to connect and could not.', actions: [range.element] }),
+  page.element.append(head('Refusals', { note: 'Devices and applications that wanted to connect and could not.', actions: [range.element] }),
     over.element, reasons, note, list.element)
 
   function change() {
