@@ -40,7 +40,7 @@ func explainReadError(err error) *ending {
 		return e
 	}
 	if e, ok := errors.AsType[*packet.Error](err); ok {
-		return &ending{"bad_packet", e.Code, e.Text}
+		return &ending{reasonBadPacket, e.Code, e.Text}
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return endKeepAlive
@@ -84,6 +84,11 @@ func (s *session) finish() {
 	s.log.Info("application disconnected", "reason", e.reason, "detail", e.text)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if e.code == mqtt.CodePacketTooLarge { // a tool that publishes with QoS 0 does not notice the end
+		s.noteRefusal(reasonTooLarge, e.text)
+	} else if e.reason == reasonBadPacket {
+		s.noteRefusal(reasonBadPacket, e.text)
+	}
 	if e != endDisconnect && e != endShutdown {
 		s.farewell.Code = packet.CodeWithWill
 	}

@@ -114,3 +114,12 @@ func TestBridge(t *testing.T) {
 		wantEqual(t, "No Local and Retain As Published", f.NoLocal && f.RetainAsPublished, true)
 	})
 }
+
+func TestMalformedMessageIsReported(t *testing.T) {
+	runWorld(t, func(t *testing.T, w *world) {
+		app := w.connect(0, 0, version311)
+		app.publish(0, "devices/+/cmd", "m")
+		app.expect(0)
+		wantText(t, w.gateways[0].ListFailures()[0].Detail, "wildcard")
+	})
+}
