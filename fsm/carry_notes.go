@@ -3,21 +3,37 @@ package fsm
 // From Level7 on, gateways note subscriptions also where no cluster carries sessions, so that they are known when the
 // setting is turned on. Such an entry has notesOnly set. It says which subscriptions the device had at the broker of its
 // last connection, and nothing about where its messages go: sessionAt hides it, and no count includes it.
+//
+// A clean session has such an entry only if it was away from home. It says where the device left its newest retained
+// messages.
 
 // NotedSession returns the place and the completeness of a device's noted subscriptions, whether or not that place
 // carries sessions. The place is zero if nothing is noted.
 func (t *Tables) NotedSession(key DeviceKey, tenant Tenant) (at Place, complete bool) {
 	r, _ := t.rows.Load().get(key)
 	slot, ok := t.Topology().findSlot(&r, tenant)
-	if s := r.sessions.at(slot); ok && !s.Clean {
+	if s := r.sessions.at(slot); ok && (!s.Clean || s.notesOnly) {
 		return s.At, s.Complete
 	}
 	return Place{}, false
 }
 
+// LastPlace returns where a device connected last. It is zero if nothing is noted, which usually means at its home.
+// moved says that the place is neither in the device's cluster nor in its standby.
+func (t *Tables) LastPlace(key DeviceKey) (at Place, moved bool) {
+	topo := t.Topology()
+	r, _ := t.rows.Load().get(key)
+	at = r.sessions.at(0).At
+	last, home := topo.byID[at.Cluster], topo.byID[r.cluster]
+	return at, last != nil && last != home && (home == nil || home.Spec.Standby != last.Name)
+}
+
 // presumeSession returns the session of a device that has not connected since its home began to carry sessions. notes
 // is its entry, which may have no place. Notes from another broker are only a part of what the home may have.
 func (t *Topology) presumeSession(home Place, notes StoredSession) StoredSession {
+	if notes.notesOnly && notes.Clean {
+		notes = StoredSession{}
+	}
 	seen := notes.notesOnly && t.SharesSessions(notes.At, home)
 	notes.At, notes.Presumed, notes.Complete, notes.notesOnly = home, !seen, notes.Complete && seen, false
 	if !seen {
@@ -30,13 +46,16 @@ func (t *Topology) presumeSession(home Place, notes StoredSession) StoredSession
 func (e *sessionEdit) editNotes(t *Topology, index *sessionIndex, slot int, c *SessionChange) {
 	old, s := e.row.sessions, &e.session
 	*s = old.at(slot)
-	switch {
+	switch home := e.row.homeAt(slot); {
 	case c.Connect && c.Clean:
 		*s = StoredSession{}
-	case c.Connect && !t.SharesSessions(s.At, c.At):
+		if home.Cluster != 0 && home != (Place{Cluster: c.At.Cluster}) && !t.SharesSessions(home, c.At) {
+			*s = StoredSession{At: c.At, Clean: true, notesOnly: true}
+		}
+	case c.Connect && (s.Clean || !t.SharesSessions(s.At, c.At)):
 		*s = StoredSession{At: c.At, notesOnly: true}
 	}
-	if t.SharesSessions(s.At, c.At) {
+	if !s.Clean && t.SharesSessions(s.At, c.At) {
 		t.followNode(s, c)
 		s.noteLogin(c, true)
 		e.changeSubscriptions(t, index, c)

@@ -32,6 +32,32 @@ func TestCleanSessionsLeaveNoNotes(t *testing.T) {
 	w.wantSets(0)
 }
 
+func TestCleanSessionAwayFromHomeLeavesItsPlace(t *testing.T) {
+	w := learning(t, 1)
+	away, home := w.connect("d0", "w2"), w.connect("d0", "w1")
+	away.Changes[0].Clean, home.Changes[0].Clean = true, true
+	w.must(away)
+	if at, moved := w.LastPlace("d0"); at != away.Changes[0].At || moved {
+		t.Errorf("the last place is %v, moved %v", at, moved)
+	}
+	w.VisitHoldings("d0", func(h *Holding) bool {
+		if h.IsPersistent() {
+			t.Error("the session counts as persistent")
+		}
+		return true
+	})
+	sound(t, w.reborn().Tables)
+	w.must(home)
+	if at, _ := w.LastPlace("d0"); at != (Place{}) {
+		t.Errorf("back at home, the last place is %v", at)
+	}
+	w.must(away, w.connect("d0", "w2", "to/d0"))
+	if _, complete := w.NotedSession("d0", Tenant{}); !complete {
+		t.Error("a persistent session at the same place is not noted")
+	}
+	w.wantSets(1)
+}
+
 func TestNotesFromBeforeTheSetting(t *testing.T) {
 	for name, c := range map[string]struct {
 		history func(*world)

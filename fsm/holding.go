@@ -93,7 +93,7 @@ func (t *Topology) visitHoldings(key DeviceKey, r *row, h *Holding, visit func(*
 		if t.carrying > 0 || !h.entry.notesOnly {
 			h.Session = t.sessionAt(r, slot)
 		}
-		if h.entry.notesOnly && (h.Session.At.Cluster == 0 || h.Session.Presumed && h.Binding == 0) {
+		if h.entry.notesOnly && !h.entry.Clean && (h.Session.At.Cluster == 0 || h.Session.Presumed && h.Binding == 0) {
 			h.Noted = h.entry.At
 		}
 		if !visit(h) {

@@ -75,6 +75,7 @@ type Gateway struct {
 	brokers     *dial.Brokers
 	sessions    *session.Table
 	carrier     *carry.Carrier
+	ledger      carry.Ledger // may be nil
 	traffic     *trafficCounters
 	evictions   *evict.Scheduler
 	monitor     *health.Monitor
@@ -162,7 +163,7 @@ func New(cfg Config, o Options) (*Gateway, error) {
 	}
 	sources, _ := cfg.sources() // validated
 	g.brokers = dial.NewBrokers(sources, o.Now)
-	g.carrier = carry.New(o.Tables, o.Ledger, g.brokers, o.Logger)
+	g.carrier, g.ledger = carry.New(o.Tables, o.Ledger, g.brokers, o.Logger), o.Ledger
 	if g.cfg.MaxSessions == 0 {
 		g.cfg.MaxSessions = g.descriptors / 2
 	}

@@ -64,8 +64,9 @@ type pendingConn struct {
 	asking     bool   // the registry is asked about the device
 	asked      bool   // answer is what it said, if anything
 	answer     Answer
-	clean      bool   // the device asked for a new session
-	delayed    bool   // the device has a will, with a delay
+	clean      bool // the device asked for a new session
+	delayed    bool // the device has a will, with a delay
+	will       fsm.WillDigest
 	persistent bool   // the device asked for a session that outlasts the connection
 	clientID   string // at most maxShownID bytes
 	username   string // the same; empty without a connection log

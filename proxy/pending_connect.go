@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 
+	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/event"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
@@ -45,6 +46,9 @@ func (p *pendingConn) parseConnect(b []byte) bool {
 	}
 	p.persistent = c.SessionExpiry > 0 || c.Version != mqtt.V5 && !c.CleanStart
 	p.clean, p.delayed = c.CleanStart, c.HasWill && c.Will.DelayInterval > 0
+	if c.HasWill {
+		p.will = fsm.DigestWill(c.Will.Topic, c.Will.Payload, c.Will.Retain)
+	}
 	p.begun = p.g.sessions.Clock.Next()
 	p.stage, p.deadline = stageAttempt, p.ls.loop.Now().Add(p.g.cfg.ConnectTimeout)
 	if p.route(&c) {

@@ -30,7 +30,7 @@ func (p *pendingConn) handOver() {
 	info := session.Info{
 		Key: p.key, ClientID: p.clientID, Tenant: p.tenant, Place: place, Away: p.awayFrom(u.node),
 		Remote: p.deviceAddr(), Since: p.accepted, Begun: p.begun, Index: p.index, Listener: p.listener.number,
-		Version: p.version, MaxPacket: p.maxPacket, Clean: p.clean, DelayedWill: p.delayed,
+		Version: p.version, MaxPacket: p.maxPacket, Clean: p.clean, DelayedWill: p.delayed, Will: p.will,
 	}
 	if p.decision.Instead != nil {
 		info.StandbyOf = p.decision.Instead.ID
@@ -46,6 +46,9 @@ func (p *pendingConn) handOver() {
 	pair := relay.Pair{Device: p.dev, Upstream: u.conn, Framer: p.framer, Tally: g.traffic.cluster(place.Cluster), Rules: g.rules}
 	if g.carrier.Wants(p.key, p.tenant, place.Cluster, p.persistent) {
 		u.answer = p.attachCarrier(&info, &pair)
+	}
+	if info.Away != session.AtHome && !p.persistent {
+		g.noteVisit(&info)
 	}
 	p.attempt, p.admitted = attempt{}, false // the session owns both now
 	p.done(resultAccepted)

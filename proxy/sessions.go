@@ -36,6 +36,7 @@ type SessionInfo struct {
 	FromDevice, ToDevice uint64
 	Begun                Moment // orders the sessions of a device
 	Tenant               fsm.Tenant
+	Will                 fsm.WillDigest
 }
 
 // Sessions returns the number of sessions.
@@ -52,7 +53,7 @@ func (g *Gateway) ListSessions(f SessionFilter, after uint64, limit int) (page [
 		page[i] = SessionInfo{
 			ID: s.ID, Key: s.Key, ClientID: s.ClientID(), Cluster: s.Place.Cluster, Node: s.Place.Node, Begun: s.Begun,
 			Listener: g.cfg.Listeners[s.Listener].Name, Remote: s.Remote(), Since: s.Since(), Version: byte(s.Version),
-			Tenant: s.Tenant,
+			Tenant: s.Tenant, Will: s.Will,
 		}
 		page[i].FromDevice, page[i].ToDevice = s.Bytes()
 	}

@@ -27,17 +27,19 @@ type session struct {
 	ToDevice   uint64         `cbor:"11,keyasint,omitempty"`
 	Begun      int64          `cbor:"12,keyasint,omitempty"` // see connlog.Entry
 	Tenant     fsm.Tenant     `cbor:"13,keyasint,omitzero"`
+	Will       fsm.WillDigest `cbor:"14,keyasint,omitempty"`
 }
 
 func newSession(s *proxy.SessionInfo) session {
 	return session{
 		ID: s.ID, Key: []byte(s.Key), ClientID: []byte(s.ClientID), Cluster: s.Cluster, Node: s.Node, Listener: s.Listener, Remote: s.Remote,
 		Since: s.Since.UnixMilli(), Protocol: s.Version, FromDevice: s.FromDevice, ToDevice: s.ToDevice, Begun: int64(s.Begun), Tenant: s.Tenant,
+		Will: s.Will,
 	}
 }
 
 // size is about how many bytes the session takes in an answer.
-func (s *session) size() int { return 144 + len(s.Key) + len(s.ClientID) + len(s.Listener) }
+func (s *session) size() int { return 150 + len(s.Key) + len(s.ClientID) + len(s.Listener) }
 
 // json returns the session as the admin API shows it. id says where it is.
 func (s *session) json(topo *fsm.Topology, id sessionID) client.Session {

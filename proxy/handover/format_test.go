@@ -77,7 +77,7 @@ func TestStateFormat(t *testing.T) {
 func TestWholeInfoMoves(t *testing.T) {
 	var want session.Info
 	fillFields(reflect.ValueOf(&want).Elem(), "")
-	want.Away = session.AtStandby
+	want.Away, want.Will = session.AtStandby, 0 // format 1 has no will, which matters only for minutes after a CONNECT
 	state := describeSession(1, session.NewTable(nil).Adopt(want, relay.Pair{}).Info(), "mqtt")
 	if got := state.toInfo(want.Listener); got != want {
 		t.Errorf("got %+v, want %+v", got, want)

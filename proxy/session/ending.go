@@ -42,7 +42,7 @@ func NewEnding(mode fsm.CloseMode, cause relay.Cause) Ending {
 func (e *Ending) Packets(s *Session) relay.Ending {
 	order := relay.Ending{Cause: e.Cause}
 	if e.Code != 0 {
-		order.ToDevice = mqtt.AppendDisconnect(nil, s.Version, e.Code, "", e.Reference, s.maxPacket)
+		order.ToDevice = mqtt.AppendDisconnect(nil, s.Version, e.Code, "", e.Reference, s.details.maxPacket)
 	}
 	if !e.Will {
 		order.ToUpstream = mqtt.ClientDisconnect(s.Version)

@@ -39,7 +39,7 @@ func (s *Session) Info() Info {
 	return Info{
 		Key: s.Key, ClientID: s.ClientID(), Tenant: s.Tenant, Place: s.Place, Away: s.Away(), StandbyOf: s.StandbyOf(),
 		Remote: s.Remote(), Since: s.Since(), Begun: s.Begun, Index: s.Index, Listener: s.Listener, Version: s.Version,
-		MaxPacket: s.maxPacket, Clean: s.flags&flagClean != 0, DelayedWill: s.flags&flagDelayedWill != 0,
+		MaxPacket: s.details.maxPacket, Clean: s.flags&flagClean != 0, DelayedWill: s.flags&flagDelayedWill != 0, Will: s.Will,
 	}
 }
 

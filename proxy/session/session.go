@@ -49,6 +49,8 @@ type Info struct {
 	MaxPacket   uint32 // the device's Maximum Packet Size, 0 for no limit
 	Clean       bool   // the CONNECT asked for a new session
 	DelayedWill bool   // the device has a will, with a delay
+	// Will recognises a late will of the device's previous connection. An upgrade in place does not hand it over.
+	Will fsm.WillDigest
 }
 
 // Session is a connected device. There is one for each device, so it holds its Info in a packed form. The exported
@@ -56,21 +58,21 @@ type Info struct {
 type Session struct {
 	relay.Session
 
-	ID        uint64 // unique in its table
-	Key       fsm.DeviceKey
-	Place     Place
-	Index     uint64
-	Begun     Moment
-	Tenant    fsm.Tenant
-	Listener  uint8
-	Version   mqtt.Version
-	maxPacket uint32
-	port      uint16 // of a device whose IPv4 address is in Tenant; 0: see details
-	flags     uint8
-	left      bool  // the device or its node has ended the session; guarded by the shard's lock
-	since     int64 // Unix time in nanoseconds
-	table     *Table
-	details   *details // &noDetails for most sessions
+	ID       uint64 // unique in its table
+	Key      fsm.DeviceKey
+	Place    Place
+	Index    uint64
+	Begun    Moment
+	Tenant   fsm.Tenant
+	Listener uint8
+	Version  mqtt.Version
+	Will     fsm.WillDigest
+	port     uint16 // of a device whose IPv4 address is in Tenant; 0: see details
+	flags    uint8
+	left     bool  // the device or its node has ended the session; guarded by the shard's lock
+	since    int64 // Unix time in nanoseconds
+	table    *Table
+	details  *details // &noDetails for most sessions
 	// Sessions with the same key hash form a circular list in the order of ids. The shard's lock guards it.
 	next, prev *Session
 }
@@ -88,6 +90,7 @@ type details struct {
 	clientID  string // with flagOwnClientID
 	remote    netip.AddrPort
 	standbyOf fsm.ClusterID
+	maxPacket uint32
 	older     *Session // next in the list of shard.byClient, whose lock guards it
 }
 
@@ -97,10 +100,10 @@ var noDetails details
 func newSession(t *Table, i *Info) *Session {
 	s := &Session{
 		Key: i.Key, Place: i.Place, Index: i.Index, Begun: i.Begun, Tenant: i.Tenant, Listener: i.Listener,
-		Version: i.Version, maxPacket: i.MaxPacket, flags: uint8(i.Away), since: i.Since.UnixNano(), table: t,
-		details: &noDetails,
+		Version: i.Version, flags: uint8(i.Away), since: i.Since.UnixNano(), table: t,
+		details: &noDetails, Will: i.Will,
 	}
-	d := details{standbyOf: i.StandbyOf}
+	d := details{standbyOf: i.StandbyOf, maxPacket: i.MaxPacket}
 	if i.Clean {
 		s.flags |= flagClean
 	}

@@ -25,7 +25,7 @@ func (s *scene) findPlace(name string) fsm.Place {
 // connect adds a session that is newer than the others.
 func (s *scene) connect(clientID, node string) {
 	at := s.findPlace(node)
-	s.Found.At = append([]Location{{at.Cluster, at.Node, clientID}}, s.Found.At...)
+	s.Found.At = append([]Location{{Cluster: at.Cluster, Node: at.Node, ClientID: clientID}}, s.Found.At...)
 }
 
 // predict sets the node that the device would connect to.

@@ -33,6 +33,7 @@ type Location struct {
 	Cluster  fsm.ClusterID
 	Node     fsm.NodeID
 	ClientID string
+	Will     fsm.WillDigest
 }
 
 // Whereabouts is the result of a search for one device key. It leaves out the sessions of other tenants.
