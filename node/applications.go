@@ -22,7 +22,7 @@ func (n *Node) buildApplications(o Options, mux rpc.Mux) (err error) {
 	mux[locate.CallName] = strays.Answer
 	n.router = locate.NewRouter(locate.Options{
 		Tables: n.tables, Strays: strays, Network: runningGateways{n.peer, n.locator}, Explain: n.gateway.Explain,
-		LocateAt: locate.NewBatcher(n.locator.FindAt).LocateAt, Fence: n.fence,
+		LocateAt: locate.NewBatcher(n.locator.FindAt).LocateAt, Fence: n.fence, PredictHomes: n.gateway.PredictHomes,
 	})
 	if n.listeners, err = n.newApplicationServer(o); err != nil {
 		return err

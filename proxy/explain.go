@@ -25,6 +25,15 @@ func (g *Gateway) Explain(ask route.ExplainRequest) route.Explanation {
 	return e
 }
 
+// PredictHomes is [route.View.PredictHomes] for the present tables. It returns fsm.ErrPlaceUncertain while they may lack
+// the record of the device.
+func (g *Gateway) PredictHomes(key fsm.DeviceKey) ([][]fsm.Place, error) {
+	if !g.mayPlace() {
+		return nil, fsm.ErrPlaceUncertain
+	}
+	return g.views.complete().PredictHomes(key), nil
+}
+
 // CertificateNamed returns a verified certificate with this common name, for [Gateway.Explain].
 func CertificateNamed(name string) route.Certificate {
 	var info proxyheader.TLSInfo

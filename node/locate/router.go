@@ -37,7 +37,9 @@ type Options struct {
 	LocateAt func(context.Context, fsm.DeviceKey, []fsm.GatewayID) (at []locator.Location, complete bool)
 	// Explain says where a device would connect now.
 	Explain func(route.ExplainRequest) route.Explanation
-	Fence   *ledger.Fence // may be nil
+	// PredictHomes is [route.View.PredictHomes], or fsm.ErrPlaceUncertain. If it is nil, no unseen device has a home.
+	PredictHomes func(fsm.DeviceKey) ([][]fsm.Place, error)
+	Fence        *ledger.Fence // may be nil
 }
 
 // Router routes the messages of applications. Any goroutine may call its methods.
@@ -75,7 +77,7 @@ func (r *Router) Route(
 	ctx context.Context, topic string, retain bool, clusters []fsm.ClusterName,
 ) (legs []fsm.Leg, done func(), err error) {
 	for {
-		if legs, done, err = r.findLegs(ctx, topic, retain); err == nil {
+		if legs, done, err = r.findLegs(ctx, topic, retain, clusters); err == nil {
 			if legs, err = r.keepListed(legs, clusters); err == nil {
 				return legs, done, nil
 			}
@@ -90,7 +92,9 @@ func (r *Router) Route(
 }
 
 // findLegs returns where a message goes now. done may be nil, and may come with an error.
-func (r *Router) findLegs(ctx context.Context, topic string, retain bool) (legs []fsm.Leg, done func(), _ error) {
+func (r *Router) findLegs(
+	ctx context.Context, topic string, retain bool, clusters []fsm.ClusterName,
+) (legs []fsm.Leg, done func(), _ error) {
 	if !r.Fence.AwaitTables(ctx) {
 		return nil, nil, fsm.ErrPlaceUncertain
 	}
@@ -98,9 +102,6 @@ func (r *Router) findLegs(ctx context.Context, topic string, retain bool) (legs 
 	if facts.Key == "" {
 		legs, err = r.findOtherLegs()
 		return legs, nil, err
-	}
-	if err != nil && !errors.Is(err, fsm.ErrPlaceUncertain) {
-		return nil, nil, err
 	}
 	carried, done, held := r.Fence.BeginPublish(ctx, facts.Key, retain)
 	if held != nil {
@@ -110,12 +111,11 @@ func (r *Router) findLegs(ctx context.Context, topic string, retain bool) (legs 
 	if facts.Carried = carried; carried != (fsm.Place{}) {
 		to, err = locator.Choose(topo, &facts, locator.ForApplication)
 	}
-	for _, at := range to.Places {
-		if c := topo.ClusterByID(at.Cluster); c != nil && !slices.Contains(legs, c.LegOf(at.Node)) {
-			legs = append(legs, c.LegOf(at.Node))
-		}
+	if errors.Is(err, fsm.ErrUnknownDevice) {
+		legs, err = r.findUnseenLegs(facts.Key, clusters)
+		return legs, done, err
 	}
-	return legs, done, err
+	return appendLegs(topo, nil, to.Places...), done, err
 }
 
 func (r *Router) keepListed(legs []fsm.Leg, clusters []fsm.ClusterName) ([]fsm.Leg, error) {
@@ -134,42 +134,37 @@ func (r *Router) keepListed(legs []fsm.Leg, clusters []fsm.ClusterName) ([]fsm.L
 }
 
 // findDevice returns the device that a topic names, and its destination. The key is empty if the topic names none. The
-// shortest known key wins, so a device called "a/commands" cannot attract the messages of "a".
-func (r *Router) findDevice(ctx context.Context, topic string) (f locator.Facts, to locator.Destination, err error) {
-	var first locator.Facts // of the keys that are not known
+// shortest known key wins, so a device called "a/commands" cannot attract the messages of "a". If no key is known, it
+// returns the shortest one with fsm.ErrUnknownDevice.
+func (r *Router) findDevice(ctx context.Context, topic string) (first locator.Facts, _ locator.Destination, _ error) {
+	// A broadcast reaches a device without a record wherever it is, so it need not wait for proof that there is none.
+	reachesAll := false
+	if r.broadcasts() {
+		_, recorded := r.Tables.Device(r.DeviceKey(topic))
+		reachesAll = !recorded
+	}
 	tried := 0
 	for key := range r.readKeys(topic) {
-		f = r.gatherFacts(ctx, key)
-		if to, err = locator.Choose(r.Tables.Topology(), &f, locator.ForApplication); !errors.Is(err, fsm.ErrUnknownDevice) {
-			return f, to, err
+		if !reachesAll || r.mayBeConnected(key) {
+			f := r.gatherFacts(ctx, key)
+			to, err := locator.Choose(r.Tables.Topology(), &f, locator.ForApplication)
+			if err == nil || !reachesAll && !errors.Is(err, fsm.ErrUnknownDevice) {
+				return f, to, err
+			}
 		}
 		if tried++; tried == 1 {
-			first = f
+			first = locator.Facts{Key: key, Found: locator.Whereabouts{Complete: true}}
 		} else if tried == maxKeys {
 			break
 		}
 	}
-	if tried > 0 {
-		if first.Home, err = r.predictHome(first.Key); err == nil {
-			to, err = locator.Choose(r.Tables.Topology(), &first, locator.ForApplication)
-		}
-	}
-	return first, to, err
+	return first, locator.Destination{}, fsm.ErrUnknownDevice
 }
 
-// findOtherLegs returns where a message goes whose topic names no device.
-func (r *Router) findOtherLegs() ([]fsm.Leg, error) {
-	topo := r.Tables.Topology()
-	switch other := topo.Settings.OtherTopics; other.Kind {
-	case fsm.OtherTopicsAll:
-		return topo.LegsOf([]fsm.ClusterName{fsm.AllClusters}), nil
-	case fsm.OtherTopicsCluster:
-		if c := topo.Cluster(other.Cluster); c != nil && c.OnStandby {
-			other.Cluster = c.Spec.Standby
-		}
-		return topo.LegsOf([]fsm.ClusterName{other.Cluster}), nil
-	}
-	return nil, fsm.ErrOtherTopic
+// mayBeConnected reports whether the filter of a gateway that can be asked does not rule out a stray.
+func (r *Router) mayBeConnected(key fsm.DeviceKey) bool {
+	rec := readRecord(r.Tables, key)
+	return len(r.surveyFilters(&rec, false).doubted) > 0
 }
 
 // gatherFacts reads the record of a device. It asks for sessions only where the filters cannot vouch for the record.
@@ -202,22 +197,4 @@ func (r *Router) askDoubted(ctx context.Context, key fsm.DeviceKey, s survey) (f
 	}
 	found.Complete = answered && !s.blind
 	return found, answered
-}
-
-// predictHome serves absent devices of clusters that record none, if the key alone decides their cluster.
-func (r *Router) predictHome(key fsm.DeviceKey) (locator.Home, error) {
-	topo := r.Tables.Topology()
-	if !topo.Settings.Unknown.Lasting() {
-		return locator.Home{}, fsm.ErrUnknownDevice
-	}
-	e := r.Explain(route.ExplainRequest{Key: key})
-	switch c := topo.Cluster(e.Cluster); {
-	case e.Refused == route.NotReady:
-		return locator.Home{}, fsm.ErrPlaceUncertain
-	case c == nil, !c.Spec.NotSticky, len(e.Candidates) == 0,
-		slices.ContainsFunc(e.Skipped, func(s route.SkippedRule) bool { return s.Unknown }):
-		return locator.Home{}, fsm.ErrUnknownDevice
-	default:
-		return locator.Home{Cluster: c, Node: e.Candidates[0].ID}, nil
-	}
 }

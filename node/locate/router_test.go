@@ -54,6 +54,7 @@ func newWorld(t testing.TB) *world {
 	own := w.gateways[0]
 	w.router = NewRouter(Options{
 		Tables: own.Tables.Tables, Strays: own.strays, Network: w, LocateAt: w.locateAt, Explain: w.explain,
+		PredictHomes: w.predictHomes,
 	})
 	t.Cleanup(w.router.Close)
 	w.expect("devices/a/cmd", "west/w1")
@@ -93,14 +94,26 @@ func (w *world) locateAt(_ context.Context, key fsm.DeviceKey, ids []fsm.Gateway
 	}
 	slices.SortFunc(found, func(a, b *session.Session) int { return int(b.Begun - a.Begun) })
 	for _, s := range found {
-		at = append(at, fleet.Location{Cluster: s.Place.Cluster, Node: s.Place.Node, ClientID: s.ClientID()})
+		at = append(at, fleet.Location{Cluster: s.Place.Cluster, Node: s.Place.Node, ClientID: s.ClientID(), Will: s.Will})
 	}
 	return at, len(reached) == len(ids)
 }
 
-func (w *world) explain(ask route.ExplainRequest) route.Explanation {
+func (w *world) buildView() *route.View {
 	view, _ := route.NextView(nil, w.gateways[0].Topology())
-	return route.Explain(view, ask, route.Gateway{
+	if rules, _ := view.CompileRules(); rules != nil {
+		view = view.WithRules(rules)
+	}
+	view, _ = view.WithRings(view.BuildRings(8))
+	return view
+}
+
+func (w *world) predictHomes(key fsm.DeviceKey) ([][]fsm.Place, error) {
+	return w.buildView().PredictHomes(key), nil
+}
+
+func (w *world) explain(ask route.ExplainRequest) route.Explanation {
+	return route.Explain(w.buildView(), ask, route.Gateway{
 		Device: w.gateways[0].Device, Health: w, Limit: 3,
 		MayPlace: func() bool { return true }, Full: func(*fsm.Cluster) bool { return false },
 	})
@@ -120,7 +133,7 @@ func (w *world) connect(through int, key fsm.DeviceKey, clientID, at string) *se
 	place := session.Place{Cluster: g.Topology().ClusterOfNode(node).ID, Node: node}
 	w.clock++
 	defer time.Sleep(2 * pollPause)
-	return g.sessions.Adopt(session.Info{Key: key, ClientID: clientID, Place: place, Begun: w.clock}, relay.Pair{})
+	return g.sessions.Adopt(session.Info{Key: key, ClientID: clientID, Place: place, Begun: w.clock, Will: 7}, relay.Pair{})
 }
 
 // expect takes the names of legs, or an error.
@@ -257,7 +270,7 @@ func TestTopicsAndUnrecordedDevices(t *testing.T) {
 		set(fsm.PutSettings{OtherTopics: &fsm.OtherTopics{Kind: fsm.OtherTopicsAll}})
 		w.expect("news", "east/e1 west/w1 west/w2 west/w3")
 		set(fsm.PutSettings{Unknown: &fsm.Policy{Kind: fsm.PolicyCluster, Cluster: "west"}})
-		w.expect("devices/nobody/cmd", fsm.ErrUnknownDevice)
+		set(fsm.PutSettings{OtherTopics: &fsm.OtherTopics{}})
 		w.writeAll(func(g *gateway) {
 			g.EditSpec(func(s *fsm.ClusterSpec) { s.NotSticky, s.Channel.Topic = true, "to-{key}" })
 		})

@@ -239,6 +239,7 @@ func (t *Tally) concernsRecords() bool {
 			}
 		}
 	}
-	return homeless > 0 && t.changesPlacement() || len(listChangedRules(before, after)) > 0 ||
+	followsPolicy := homeless > 0 || after.Settings.OtherTopics.Kind != fsm.OtherTopicsAll // see lookalike
+	return followsPolicy && t.changesPlacement() || len(listChangedRules(before, after)) > 0 ||
 		before.Settings.OtherTopics != after.Settings.OtherTopics || !slices.Equal(before.DeviceTopics(), after.DeviceTopics())
 }

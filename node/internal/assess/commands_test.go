@@ -297,6 +297,29 @@ func TestFindingsAboutTopics(t *testing.T) {
 			w.startMove()
 			return toWest
 		}, "", "group_topics 1 a"},
+		{"a group that looks like a device, no longer sent everywhere", func(w *world) fsm.Command {
+			w.Write(otherTopics(fsm.OtherTopicsAll, ""))
+			w.visit("x", "east", "e1", "devices/plugs/#")
+			w.visit("y", "east", "e1", "groups/firmware", "devices/a/cmd") // the application is refused, or means a
+			return otherTopics(fsm.OtherTopicsRefuse, "")
+		}, "", "group_topics 1 x"},
+		{"the policy takes such a group elsewhere", func(w *world) fsm.Command {
+			w.Write(policyOf("east"))
+			w.visit("x", "east", "e1", "devices/plugs/#")
+			return policyOf("west")
+		}, "", "group_topics 1 x"},
+		{"but other topics still go there", func(w *world) fsm.Command {
+			w.Write(policyOf("east"))
+			w.Write(otherTopics(fsm.OtherTopicsCluster, "east"))
+			w.visit("x", "east", "e1", "devices/plugs/#")
+			return policyOf("west")
+		}, "", ""},
+		{"a device moves to where the policy sends such a group", func(w *world) fsm.Command {
+			w.Write(policyOf("east"))
+			w.Write(toWest)
+			w.visit("a", "west", "w1", "devices/plugs/#")
+			return assign("a", "east")
+		}, "1 west>east", ""},
 		{"other device topics", func(w *world) fsm.Command {
 			w.Write(otherTopics(fsm.OtherTopicsCluster, "east"))
 			return &fsm.PutSettings{DeviceTopics: &fsm.DeviceTopicsChange{Templates: []fsm.TopicTemplate{"things/{key}/#"}}}

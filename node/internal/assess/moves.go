@@ -38,7 +38,7 @@ func (t *Tally) addPending(h *fsm.Holding, next fsm.ClusterID) {
 	p := path{session: locateSession(t.before.topo, h), was: there, to: there}
 	n := t.findPath(&p)
 	if n.seesTopics && next != h.Cluster {
-		t.countTopics(h, &p, &n.topics)
+		t.countTopics(h, &p, n)
 	}
 	if n.fate == fateAbandoned && t.isKept(p.session) { // its cluster stops carrying
 		t.report.add(ofDevices(sessionsLeft, fmt.Sprintf("may lose subscriptions and queued messages in cluster %s, because a "+

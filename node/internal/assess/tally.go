@@ -176,9 +176,7 @@ func (t *Tally) addPath(h *fsm.Holding, p path) {
 	if (n.losesTrack || n.endsLater) && h.IsPersistent() {
 		n.persistent.add(string(h.Key))
 	}
-	if n.seesTopics {
-		t.countTopics(h, &p, &n.topics)
-	}
+	t.countTopics(h, &p, n)
 }
 
 // losesPresumption reports whether an imported device's cluster gets a second broker. Its session is then no longer

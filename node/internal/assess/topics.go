@@ -18,6 +18,7 @@ import (
 type filterKey struct {
 	set    uint64
 	stated fsm.ClusterID // whose stated filters complete the set; 0 for a complete one
+	to     fsm.Place
 }
 
 // foreignFilters has one filter of a device that is no device topic, for each way to lose it; "" if there is none.
@@ -25,12 +26,16 @@ type foreignFilters struct {
 	after string // under the later settings
 	newly string // only under the later settings
 	group string // under the later settings, and without the device's key
+
+	lookalikes []lookalike
 }
 
 // topicCount has the devices of a path that other topics would no longer reach.
 type topicCount struct {
 	missing, unknown group
 	filter           string // of the first one that is missing
+	bypassed         group  // see findLostLookalike
+	lookalike        string // of the first of those
 }
 
 // reaches reports whether an application's message on another topic is published in a cluster.
@@ -71,14 +76,20 @@ func (t *Tally) seesTopics(p *path) bool {
 		!slices.Equal(before.DeviceTopics(), after.DeviceTopics())
 }
 
-func (t *Tally) countTopics(h *fsm.Holding, p *path, n *topicCount) {
-	key := filterKey{set: h.FilterSet()}
+func (t *Tally) countTopics(h *fsm.Holding, p *path, count *pathCount) {
+	if !count.seesTopics && t.after.topo.Settings.OtherTopics.Kind == fsm.OtherTopicsAll {
+		return
+	}
+	n, key := &count.topics, filterKey{set: h.FilterSet(), to: p.to.Place}
+	if t.cutsOffSession(p) {
+		key.to = p.session
+	}
 	if !h.Session.Complete {
 		key.stated = p.session.Cluster
 	}
 	foreign, cached := t.filters[key]
 	if !cached {
-		foreign = t.findForeign(h.Key, t.assessor.o.Tables.ListFilters(h, key.stated))
+		foreign = t.findForeign(h.Key, key.to, t.assessor.o.Tables.ListFilters(h, key.stated))
 		t.filters[key] = foreign
 	}
 	filter, reached := foreign.newly, reaches(t.before.topo, p.was.Cluster) || t.cutsOffSession(p)
@@ -90,21 +101,30 @@ func (t *Tally) countTopics(h *fsm.Holding, p *path, n *topicCount) {
 	case t.before.topo.Settings.OtherTopics.Kind == refuse && p.was.Cluster != p.to.Cluster:
 		filter = cmp.Or(foreign.group, filter)
 	}
-	if filter != "" {
+	if filter != "" && count.seesTopics {
 		n.filter = cmp.Or(n.filter, filter)
 		n.missing.add(string(h.Key))
-	} else if reached && !t.before.topo.HasAllFilters(h) {
+	} else if lost := t.findLostLookalike(foreign.lookalikes, p); lost != "" {
+		n.lookalike = cmp.Or(n.lookalike, lost)
+		n.bypassed.add(string(h.Key))
+	} else if count.seesTopics && reached && !t.before.topo.HasAllFilters(h) {
 		n.unknown.add(string(h.Key))
 	}
 }
 
-func (t *Tally) findForeign(key fsm.DeviceKey, filters []string) (out foreignFilters) {
+func (t *Tally) findForeign(key fsm.DeviceKey, to fsm.Place, filters []string) (out foreignFilters) {
 	for _, filter := range filters {
 		if shared, ok := strings.CutPrefix(filter, "$share/"); ok {
 			_, filter, _ = strings.Cut(shared, "/")
 		}
 		if strings.HasPrefix(filter, "$") || isDeviceTopic(t.after.topo, key, filter) { // brokers answer $ topics themselves
 			continue
+		}
+		if l, ok := t.findLookalike(key, filter); ok {
+			out.lookalikes = append(out.lookalikes, l)
+			if after := t.after.topo; after.Settings.OtherTopics.Kind != fsm.OtherTopicsRefuse && hasLegOf(after, l.after, to) {
+				continue
+			}
 		}
 		out.after = cmp.Or(out.after, filter)
 		if isDeviceTopic(t.before.topo, key, filter) {
@@ -137,6 +157,7 @@ func isDeviceTopic(topo *fsm.Topology, key fsm.DeviceKey, filter string) bool {
 
 func (t *Tally) reportTopics() {
 	const remedy = `"turnout settings set --other-topics all" sends such messages of applications to every cluster`
+	t.reportLookalikes(remedy)
 	other := t.after.topo.Settings.OtherTopics
 	filters := map[fsm.ClusterID]string{} // one example for each cluster, so that the paths share a finding
 	for p, n := range t.paths {
