@@ -18,10 +18,28 @@ func isGatewayTopic(topic []byte) bool {
 	return bytes.HasPrefix(topic, []byte("turnout/retained/")) || bytes.Contains(topic, []byte("turnout-retained-test"))
 }
 
-// isOutdated reports whether p is a retained message of a device whose current value is at another broker, or may be.
-// The leg of the device's session sends that value, at once or when its copy has finished. The caller holds the
-// session's lock.
-func (l *leg) isOutdated(p *packet.Publish) bool {
+// isOutdated reports whether the application must not get a message, because it is not the present value of its topic. It
+// may rename a $SYS topic. If it returns false, the caller must deliver the message. The caller holds the session's lock.
+func (l *leg) isOutdated(p *packet.Publish) bool { return l.isLeftByCopy(p) || l.isSuperseded(p) }
+
+// hasFilter reports whether a filter that matches a topic meets a condition. The caller holds s.mu.
+func (s *session) hasFilter(topic []byte, meets func(fsm.ApplicationFilter) bool) bool {
+	for f := range s.subs.match(string(topic)) {
+		if meets(f) {
+			return true
+		}
+	}
+	return false
+}
+
+// keepsRetainFlag reports whether live messages on a topic can have the retain flag. The caller holds s.mu.
+func (s *session) keepsRetainFlag(topic []byte) bool {
+	return s.hasFilter(topic, func(f fsm.ApplicationFilter) bool { return f.RetainAsPublished })
+}
+
+// isLeftByCopy reports whether p is a retained message that a copy between brokers has replaced or deleted, or is about
+// to. The leg of the device's session sends the current value, at once or when its copy has finished.
+func (l *leg) isLeftByCopy(p *packet.Publish) bool {
 	s, tables := l.session, l.session.srv.opts.Tables
 	if !p.Retain || !tables.Topology().CarriesSessions() {
 		return false
@@ -36,10 +54,8 @@ func (l *leg) isOutdated(p *packet.Publish) bool {
 	if l.serves(stored.At) {
 		return failed >= 0 && fsm.OutdatedValues(stored.Left[failed].Outdated).Hides(topic, string(p.Payload))
 	}
-	for text, f := range s.subs.filters {
-		if f.RetainAsPublished && packet.Matches(text, topic) {
-			return false // a live message looks the same
-		}
+	if !l.isStored(p) {
+		return false
 	}
 	i := slices.IndexFunc(stored.Left, func(left fsm.LeftPlace) bool { return l.serves(left.Place) })
 	if i < 0 || !slices.ContainsFunc(s.legs, func(other *leg) bool { return other.serves(stored.At) }) {

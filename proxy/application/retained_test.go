@@ -2,6 +2,7 @@ package application
 
 import (
 	"testing"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/application/packet"
@@ -50,6 +51,9 @@ func TestCopiedRetainedMessageComesOnlyFromNewBroker(t *testing.T) {
 		filters := []packet.Filter{{Text: "devices/e/#", RetainAsPublished: true}}
 		app.send(packet.Request{Type: mqtt.SUBSCRIBE, ID: 2, Filters: filters})
 		app.expectAck(mqtt.SUBACK, 2, 0)
+		w.east.link().send(&value)
+		app.expectSilence()
+		pass(time.Minute) // now it can only be a live message
 		w.east.link().send(&value)
 		app.expectMessage("v")
 	})

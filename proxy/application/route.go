@@ -18,12 +18,18 @@ type Router interface {
 	// Route may wait while the place is uncertain. done, unless nil, is called when the message is acknowledged,
 	// refused or about to be routed again.
 	Route(ctx context.Context, topic string, retain bool, among []fsm.ClusterName) (_ []fsm.Leg, done func(), _ error)
+	// FindLatest returns the legs where a device is connected, or else was last; none if that is unknown. With ask it
+	// waits for other gateways, and returns the will of the connection. Without, it returns at once, and may not be sure.
+	FindLatest(ctx context.Context, key fsm.DeviceKey, ask bool) (_ []fsm.Leg, _ fsm.WillDigest, sure bool)
 }
 
 // countSameRoute returns how many of the first messages are sure to have one route.
 func (q *lane) countSameRoute(key fsm.DeviceKey) int {
-	n := slices.IndexFunc(q.messages, func(m *message) bool { return !bytes.Equal(m.Topic, q.messages[0].Topic) })
-	if n < 0 || key == "" {
+	first := q.messages[0]
+	n := slices.IndexFunc(q.messages, func(m *message) bool {
+		return isDeletion(m) != isDeletion(first) || key != "" && (m.Retain != first.Retain || !bytes.Equal(m.Topic, first.Topic))
+	})
+	if n < 0 {
 		return len(q.messages)
 	}
 	return n
@@ -31,9 +37,49 @@ func (q *lane) countSameRoute(key fsm.DeviceKey) int {
 
 func isRetained(m *message) bool { return m.Retain }
 
-// routeMessages returns the places of messages that have one route. See [Router] for done.
+// isDeletion reports whether a message deletes a retained value that the application could see at any broker.
+func isDeletion(m *message) bool {
+	return m.Retain && len(m.Payload) == 0 && !isGatewayTopic(m.Topic) && !bytes.HasPrefix(m.Topic, []byte("$SYS/"))
+}
+
+// routeMessages returns the places of messages that have one route. See [Router] for done. It takes s.mu.
 func (s *session) routeMessages(ctx context.Context, messages []*message) (_ []fsm.Leg, done func(), _ error) {
-	return s.srv.opts.Router.Route(ctx, string(messages[0].Topic), slices.ContainsFunc(messages, isRetained), s.listener.Clusters)
+	router, topic, retain := s.srv.opts.Router, string(messages[0].Topic), slices.ContainsFunc(messages, isRetained)
+	places, done, err := router.Route(ctx, topic, retain, s.listener.Clusters)
+	if !retain {
+		return places, done, err
+	}
+	key, deletes := router.DeviceKey(topic), isDeletion(messages[0])
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case deletes && err != nil && explainRouteError(err).reason != reasonUnavailable: // a value can be where no message goes
+		if legs := s.listDeletable(key); len(legs) > 0 {
+			places, err = nil, nil
+			for _, l := range legs {
+				places = append(places, l.place)
+			}
+		}
+	case err == nil && !deletes && key != "":
+		places = s.addLastPlace(key, places)
+	}
+	return places, done, err
+}
+
+// addLastPlace adds the broker to which an absent device fell back last, if the leg is connected. Applications read
+// the values there, although the device will look for them at its home. The caller holds s.mu.
+func (s *session) addLastPlace(key fsm.DeviceKey, places []fsm.Leg) []fsm.Leg {
+	tables := s.srv.opts.Tables
+	last, moved := tables.LastPlace(key)
+	if record, _ := tables.Device(key); last.Cluster == 0 || moved || record.Others.Shared() {
+		return places
+	}
+	for _, l := range s.legs {
+		if l.link != nil && l.serves(last) && !slices.Contains(places, l.place) {
+			return append(places, l.place)
+		}
+	}
+	return places
 }
 
 func explainRouteError(err error) outcome {
@@ -41,7 +87,7 @@ func explainRouteError(err error) outcome {
 	case err == nil:
 		return outcome{}
 	case errors.Is(err, fsm.ErrUnknownDevice):
-		return outcome{mqtt.CodeTopicNameInvalid, reasonUnknownDevice, err.Error()}
+		return outcome{mqtt.CodeTopicNameInvalid, reasonUnknownDevice, err.Error() + ", its key alone gives it no home, and other topics are refused"}
 	case errors.Is(err, fsm.ErrUnlistedCluster):
 		return outcome{mqtt.CodeNotAuthorized, reasonUnlisted, err.Error()}
 	case errors.Is(err, fsm.ErrOtherTopic):
@@ -71,18 +117,63 @@ func (s *session) selectLegs(places []fsm.Leg) (legs []*leg, _ outcome) {
 	return legs, outcome{}
 }
 
-// deleteRetainedElsewhere removes the values that a device left at its former places, if m deletes one. The caller
-// holds s.mu.
+// deleteRetainedElsewhere repeats a deletion at the other brokers, because a value may be at any. Nobody waits for them,
+// so that a slow broker holds up no device of another. The caller holds s.mu.
 func (s *session) deleteRetainedElsewhere(key fsm.DeviceKey, m *message, except []*leg) {
-	if key == "" || !m.Retain || len(m.Payload) > 0 || m.attempts > 0 || len(except) == 0 || except[0].link == nil {
+	if !isDeletion(m) || m.attempts > 0 || !slices.ContainsFunc(except, func(l *leg) bool { return l.link != nil }) {
 		return
 	}
-	if record, _ := s.srv.opts.Tables.Device(key); record.Others.Shared() {
-		return // a value elsewhere may be that of another tenant
+	copies := mark{sent: m.arrived}
+	for _, l := range except {
+		copies.earlier = append(copies.earlier, l.place)
 	}
-	for _, l := range s.legs {
-		if l.link != nil && !slices.Contains(except, l) && !l.link.out.isFull() {
-			l.link.sendUnwatched(packet.Publish{Topic: m.Topic, Retain: true})
+	for _, l := range s.listDeletable(key) {
+		if !slices.Contains(except, l) && l.link.out.countBytes() < queueBytes {
+			p := packet.Publish{Topic: m.Topic, Retain: true}
+			copies.addTo(&p)
+			l.link.sendUnwatched(p)
+			copies.earlier = append(copies.earlier, l.place)
 		}
 	}
+}
+
+// listDeletable returns the connected legs at which the application may delete the values of a key, which may be empty.
+// The caller holds s.mu.
+func (s *session) listDeletable(key fsm.DeviceKey) (legs []*leg) {
+	foreign := s.listForeignClusters(key)
+	for _, l := range s.legs {
+		if l.link != nil && !slices.Contains(foreign, l.place.Cluster) {
+			legs = append(legs, l)
+		}
+	}
+	return legs
+}
+
+// listForeignClusters returns the clusters that may have the values of other tenants with the same key. The application
+// means the first recorded tenant whose cluster its listener lists.
+func (s *session) listForeignClusters(key fsm.DeviceKey) (foreign []fsm.ClusterID) {
+	tables, topo := s.srv.opts.Tables, s.srv.opts.Tables.Topology()
+	if record, _ := tables.Device(key); !record.Others.Shared() {
+		return nil
+	}
+	meant := false
+	tables.VisitHoldings(key, func(h *fsm.Holding) bool {
+		c := topo.ClusterByID(h.Cluster)
+		switch {
+		case c == nil || h.Slot > 0 && !h.Tenant.Known(): // an unclaimed home is no tenant
+			return true
+		case !meant && c.Name.In(s.listener.Clusters):
+			meant = true
+			return true
+		}
+		foreign = append(foreign, c.ID, h.Session.At.Cluster, h.Noted.Cluster)
+		if standby := topo.Cluster(c.Spec.Standby); standby != nil {
+			foreign = append(foreign, standby.ID)
+		}
+		for _, left := range h.Session.Left {
+			foreign = append(foreign, left.Cluster)
+		}
+		return true
+	})
+	return foreign
 }

@@ -34,6 +34,8 @@ type world struct {
 	cut        atomic.Bool // gateways cannot ask each other
 	peers      []*peer
 
+	connections    sync.Map     // latest by key, for devices that are not absent from their home
+	questions      atomic.Int64 // for the latest place of a device, to other gateways
 	devicesStay    atomic.Bool  // at brokers that have left the tables
 	retainedRoutes atomic.Int64 // routes that were asked for a retained message
 }
@@ -118,10 +120,33 @@ func (w *world) Route(
 	case !found:
 		return nil, nil, fsm.ErrUnknownDevice
 	default:
-		legs = w.Topology().ClusterByID(device.Cluster).Legs()
+		c := w.Topology().ClusterByID(device.Cluster)
+		if legs = c.Legs(); !c.Name.In(among) {
+			return nil, nil, fsm.ErrUnlistedCluster
+		}
 	}
 	w.openRoutes.Add(1)
 	return legs, func() { w.openRoutes.Add(-1) }, nil
+}
+
+func (w *world) FindLatest(ctx context.Context, key fsm.DeviceKey, ask bool) ([]fsm.Leg, fsm.WillDigest, bool) {
+	at, connected := w.connections.Load(key)
+	device, recorded := w.Device(key)
+	if ask {
+		w.questions.Add(1)
+		time.Sleep(time.Millisecond)
+	}
+	switch {
+	case ask && w.cut.Load():
+		<-ctx.Done()
+		return nil, 0, false
+	case connected && ask:
+		return at.(latest).legs, at.(latest).will, true
+	case recorded:
+		home := w.Topology().ClusterByID(device.Cluster).Legs()
+		return home, 0, !connected || slices.Equal(home, at.(latest).legs)
+	}
+	return nil, 0, !connected
 }
 
 func (w *world) askGateways(_ context.Context, c Claim) []Claim {
