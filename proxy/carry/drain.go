@@ -20,6 +20,8 @@ func (s *source) takePacket(p piece) {
 		s.leave(fsm.CarryInterrupted) // no other packet has a reason to be this long
 	case p.kind == mqtt.PUBCOMP:
 		delete(s.releases, p.id)
+	case p.kind == mqtt.UNSUBACK:
+		s.unsubscription.waiting--
 	}
 }
 
@@ -128,6 +130,10 @@ func (s *source) deleteSession() {
 		s.enter(deleting)
 	case s.needsSweep():
 		s.beginSweep()
+	case s.unsubscribeFirst():
+		if t.hasPassed(t.carrier.timing.giveUp, s.unsubscription.sent) {
+			s.leave(fsm.CarryInterrupted)
+		}
 	case s.eraser == nil:
 		s.eraser = dialPlace(t, s.place, &s.feed, s.takeDeletion)
 	case s.eraser.err != nil:

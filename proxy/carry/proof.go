@@ -14,6 +14,9 @@ import (
 // markerPrefix begins the topics of markers. No filter that begins with a wildcard matches them (§4.7.2).
 const markerPrefix = "$turnout/carry/"
 
+// spacedFilter makes a filter that NATS refuses from the topic of a marker.
+const spacedFilter = "%s/a b"
+
 // Packet identifiers of the proof.
 const (
 	idMarkerFilter = 0xFFF0 + iota
@@ -237,7 +240,7 @@ func (p *proof) subscribeToMarker() {
 	p.topic = fmt.Appendf(nil, "%s%.12x", markerPrefix, sha256.Sum256(s.t.connect.ClientID))
 	if v == mqtt.V311 {
 		// NATS resends unacknowledged messages late, behind the marker. It speaks only 3.1.1 and refuses spaces.
-		s.link.send(mqtt.AppendSubscribe(nil, v, idSpacedFilter, fmt.Appendf(nil, "%s/a b", p.topic), 1))
+		s.link.send(mqtt.AppendSubscribe(nil, v, idSpacedFilter, fmt.Appendf(nil, spacedFilter, p.topic), 1))
 	}
 	s.link.send(mqtt.AppendSubscribe(nil, v, idMarkerFilter, p.topic, 2))
 	p.enter(subscribing)

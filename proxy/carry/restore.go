@@ -17,6 +17,7 @@ const (
 
 // restore is the state of the device's subscriptions at the target.
 type restore struct {
+	known    []fsm.Subscription // of the old session
 	waiting  []sentFilter
 	granted  []fsm.Subscription
 	repeats  repeats

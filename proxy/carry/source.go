@@ -59,6 +59,8 @@ type attempt struct {
 	question question
 	sweep    sweep
 
+	unsubscription unsubscription
+
 	link     *link           // resumes the session
 	eraser   *link           // deletes it with a clean start
 	releases map[uint16]bool // PUBRELs of the device without an answer

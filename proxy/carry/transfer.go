@@ -147,7 +147,7 @@ func (t *transfer) admit() {
 	c.calls.Go(func() {
 		subs, complete := c.ledger.Prepare(t.ctx, owner, to)
 		t.loop.Post(func() {
-			if !t.layer.isGone() {
+			if t.restore.known = subs; !t.layer.isGone() {
 				t.prepared = t.loop.Now()
 				t.subscribeAtTarget(subs, complete)
 			}
