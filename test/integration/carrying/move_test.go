@@ -45,7 +45,7 @@ type device struct {
 	gateway         int
 	sleeps          bool // during moves
 	connections     []*harness.Device
-	sent            int
+	sent, reported  int
 	accepted        []string // commands that a broker has acknowledged
 }
 
@@ -83,6 +83,20 @@ func (d *device) isConnected() bool {
 	}
 }
 
+// publish gives up when the connection ends.
+func (d *device) publish(ctx context.Context, m harness.Message) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func(ended <-chan struct{}) {
+		defer cancel()
+		select {
+		case <-ended:
+		case <-ctx.Done():
+		}
+	}(d.Done())
+	return d.Publish(ctx, m)
+}
+
 func (d *device) findMissing() error {
 	missing := slices.Clone(d.accepted)
 	for _, c := range d.connections {
@@ -99,21 +113,25 @@ func (d *device) findMissing() error {
 func (w *world) sendCommands(d *device, n int) {
 	w.Helper()
 	for range n {
+		d.sent++
+		number := strconv.Itoa(d.sent)
 		await.Nil(w, "a command to "+d.key, func() error {
-			d.sent++
-			command := client.Command{Payload: new(strconv.Itoa(d.sent)), QoS: new(uint8(1))}
+			if w.backend != nil && d.sent%2 == 0 {
+				w.report(d)
+				return w.backend.Publish(w.ctx, harness.Message{Topic: "devices/" + d.key + "/cmd", Payload: []byte(number), QoS: 1})
+			}
+			command := client.Command{Payload: &number, QoS: new(uint8(1))}
 			res, err := w.api.SendCommand(w.ctx, d.key, command)
 			if err == nil && res.Outcome == "unknown" {
 				return fmt.Errorf("%+v", res)
 			}
 			return err
 		})
-		d.accepted = append(d.accepted, strconv.Itoa(d.sent))
+		d.accepted = append(d.accepted, number)
 	}
 }
 
-func (w *world) moveThereAndBack(versions ...byte) {
-	var devices []*device
+func (w *world) moveThereAndBack(versions ...byte) (devices []*device) {
 	for _, v := range versions {
 		for i := range 2 * len(transports) {
 			key := fmt.Sprint("d-", len(devices))
@@ -135,12 +153,24 @@ func (w *world) moveThereAndBack(versions ...byte) {
 	}
 	w.moveUnderTraffic(devices, "east", "west")
 	for _, d := range devices {
-		if old := w.connectDirectly("east", d.key, false); old.SessionPresent() {
-			w.Errorf("%s still has its old session", d.key)
-		}
+		w.expectNoSession(east, "east", d.key)
 	}
 	if wills := append(west.Received(), east.Received()...); len(wills) > 0 {
 		w.Errorf("false wills: %v", wills)
+	}
+	return devices
+}
+
+// expectNoSession also checks that the broker queues nothing, because ActiveMQ never reports a session.
+func (w *world) expectNoSession(publisher *harness.Device, cluster, key string) {
+	topic := "devices/" + key + "/cmd"
+	w.check(publisher.Publish(w.ctx, harness.Message{Topic: topic, Payload: []byte("before"), QoS: 1}))
+	old := w.connectDirectly(cluster, key, false, topic)
+	w.check(publisher.Publish(w.ctx, harness.Message{Topic: topic, Payload: []byte("after"), QoS: 1}))
+	first, err := old.Await(w.ctx, func(harness.Message) bool { return true })
+	w.check(err)
+	if old.SessionPresent() || string(first.Payload) != "after" {
+		w.Errorf("%s still has its session at %s", key, cluster)
 	}
 }
 

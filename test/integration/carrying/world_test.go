@@ -1,7 +1,8 @@
 //go:build integration
 
 // Package carrying moves devices with persistent sessions between real brokers. The tests believe only the devices and
-// the brokers about what arrived.
+// the brokers about what arrived. They need Debian's mosquitto, rabbitmq-server, nats-server, activemq and
+// libmqtt-client-java.
 package carrying
 
 import (
@@ -41,6 +42,7 @@ type world struct {
 	cert      harness.Certificate
 	listeners [][]proxy.ListenerConfig // by gateway
 	brokers   map[string]string        // plain address by cluster
+	backend   *backend                 // nil without an application
 }
 
 func newWorld(t testing.TB, gateways int) *world {
@@ -53,12 +55,16 @@ func newWorld(t testing.TB, gateways int) *world {
 	w.cert, err = w.authority.Issue("localhost")
 	w.check(err)
 	f, err := fleet.New(fleet.Options{Gateways: gateways, Dir: t.TempDir(), Configure: func(_ int, c *node.Config) {
-		ports, err := harness.FreePorts(2)
+		ports, err := harness.FreePorts(3)
 		w.check(err)
 		secure := &proxy.TLSConfig{CertFile: w.cert.CertFile, KeyFile: w.cert.KeyFile}
 		c.Listeners = append(c.Listeners,
 			proxy.ListenerConfig{Name: "tls", Address: fmt.Sprint("127.0.0.1:", ports[0]), TLS: secure},
-			proxy.ListenerConfig{Name: "ws", Address: fmt.Sprint("127.0.0.1:", ports[1]), WebSocketPath: "/mqtt"})
+			proxy.ListenerConfig{Name: "ws", Address: fmt.Sprint("127.0.0.1:", ports[1]), WebSocketPath: "/mqtt"},
+			proxy.ListenerConfig{
+				Name: "apps", Address: fmt.Sprint("127.0.0.1:", ports[2]), Role: "application",
+				Clusters: []string{"*"}, Users: []string{user},
+			})
 		w.listeners = append(w.listeners, c.Listeners)
 	}})
 	w.check(err)
@@ -105,7 +111,7 @@ func (w *world) addMosquitto(name string, guarded bool) {
 }
 
 func (w *world) addCluster(name, address string, spec client.ClusterSpec) {
-	if w.brokers[name] = address; spec.Addresses == nil {
+	if w.brokers[name] = address; spec.Addresses == nil && spec.ManagementURLs == nil {
 		spec.Addresses = map[string]string{"n": address}
 	}
 	spec.Driver, spec.CarrySessions = cmp.Or(spec.Driver, "static"), true
