@@ -40,6 +40,7 @@ TURNOUT_PEER__EXPECT. Without --config, the gateway reads the file in TURNOUT_CO
 
 With --broker, no file is needed: the brokers become the nodes of the cluster "default", which takes all devices.`,
 		Example: `  turnout serve --broker 127.0.0.1:1883 --listen :1884
+  turnout serve --broker 10.0.0.9:1883 --listen-applications 127.0.0.1:1885   # and a port for backends
   turnout serve --broker 10.0.0.9:1883 --auto-tls --peer 10.0.0.1:7400   # the first of several gateways
   turnout serve --invite-file invite                                     # each further one`,
 		Args: cobra.NoArgs,
@@ -47,6 +48,7 @@ With --broker, no file is needed: the brokers become the nodes of the cluster "d
 	load := a.configFlags(c)
 	container := c.Flags().Bool("container", false, "unless the admin API is configured, open it to other hosts and protect it with a token that is created at the first start")
 	brokerFlags := c.Flags().StringSlice("broker", nil, "`ADDRESS` of a broker for the devices; may be repeated")
+	applications := addApplicationFlags(c)
 	takeOver := c.Flags().Bool(upgrade.Flag, false, "take over from the gateway that started this process")
 	c.Flag(upgrade.Flag).Hidden = true
 	c.RunE = a.verb(func(ctx context.Context, _ []string) error {
@@ -61,11 +63,11 @@ With --broker, no file is needed: the brokers become the nodes of the cluster "d
 		if err != nil {
 			return a.refuseTakeOver(err)
 		}
-		cfg, err := a.configureServe(ctx, c, load, brokers, *container)
+		cfg, err := a.configureServe(ctx, c, applications.extend(load), brokers, *container)
 		if err != nil {
 			return a.refuseTakeOver(err)
 		}
-		return a.serve(ctx, cfg, brokers)
+		return applications.explainError(a.serve(ctx, cfg, brokers))
 	})
 	return c
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/node"
 	"github.com/turnout-mqtt/turnout/node/upgrade"
+	"github.com/turnout-mqtt/turnout/proxy"
 )
 
 // imageVariable is set by the Dockerfile. Arguments of docker run replace the image's command with its --container.
@@ -169,8 +170,11 @@ func refuseOwnListener(cfg *node.Config, brokers []string) error {
 		for _, broker := range brokers {
 			same := strings.Replace(broker, "localhost:", "127.0.0.1:", 1) == l.Address || broker == l.Address
 			if same || everywhere && onLoopback(broker) && strings.HasSuffix(broker, ":"+port) {
-				return usageError("the gateway itself would listen on --broker " + broker +
-					"; give it another port with --listen")
+				flag := "--listen"
+				if l.Role == proxy.RoleApplication {
+					flag = "--" + applicationsFlag
+				}
+				return usageError("the gateway itself would listen on --broker " + broker + "; give it another port with " + flag)
 			}
 		}
 	}

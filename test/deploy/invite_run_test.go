@@ -64,12 +64,14 @@ func TestOneCommand(t *testing.T) {
 	m.start("mosquitto", "-p", "1883")
 	m.await("mosquitto_pub -t up -n")
 
-	lines := documentedLines(t, "README.md", "bin/turnout |mosquitto_pub ", 3)
+	lines := documentedLines(t, "README.md", "bin/turnout |mosquitto_pub ", 4)
 	const asReader = "cd /usr; exec runuser -u nobody -- env -i PATH=/usr/bin HOME=/home/reader "
 	_, log := m.serve(asReader+lines[0], "export TURNOUT_URL")
 	m.run(lines[1] + " --retain")
 	says(t, m.run("mosquitto_sub -p 1883 -t '#' -C 1 -W 60"), "hello")
 	m.await(asReader + regexp.MustCompile(`TURNOUT_URL=\S+`).FindString(log) + " " + lines[2] + " | grep meter-1")
+	m.run(lines[3] + " --retain")
+	says(t, m.run("mosquitto_sub -p 1883 -t 'devices/#' -C 1 -W 60"), "blink")
 	console := regexp.MustCompile(`console at (\S+)`).FindStringSubmatch(log)[1]
 	const fetch = "python3 -c 'import sys, urllib.request as r; print(r.urlopen(sys.argv[1]).read())' "
 	says(t, m.run(asReader+fetch+console), "<html")
