@@ -159,6 +159,11 @@ func parseCommand(in *client.Command, channel *fsm.ChannelSpec, location string)
 	if cmd.ID == "" {
 		cmd.ID, cmd.IDSource = newID(), IDOfGateway
 	}
+	if cmd.Retain, cmd.Subtopic = in.Retain, in.Subtopic; cmd.Subtopic != "" {
+		if err := fsm.CheckSubtopic(cmd.Subtopic); err != nil {
+			return cmd, unprocessable(location+".subtopic", err.Error())
+		}
+	}
 	field := location + ".payload"
 	switch {
 	case (in.Payload == nil) == (in.PayloadBase64 == nil):

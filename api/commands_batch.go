@@ -40,7 +40,8 @@ func (a *API) registerCommandBatch() {
 	o.RequestBody = &huma.RequestBody{
 		Required: true,
 		Description: "The first line is {command, prefix, cluster, rate}; command is the body of send-command. " +
-			"Without prefix and cluster, each further line is {key, id, payload, payload_base64}, and needs only key",
+			"Without prefix and cluster, each further line is " +
+			"{key, id, payload, payload_base64, retain, subtopic}, and needs only key",
 		Content: map[string]*huma.MediaType{ndjson: {Schema: &huma.Schema{Type: huma.TypeString}}},
 	}
 	o.Responses = responses(ndjson, "Lines of BatchEvent: start, a result for each command, summary")

@@ -113,8 +113,8 @@ func (b *commandBatch) parseDevice(text []byte) (c batchCommand, p *problem) {
 		}
 	}
 	c = batchCommand{Command: b.Command, key: fsm.DeviceKey(d.Key)}
-	c.ID = cmp.Or(d.ID, c.ID)
-	own := client.Command{ID: d.ID, Payload: d.Payload, PayloadBase64: d.PayloadBase64}
+	c.ID, c.Subtopic, c.Retain = cmp.Or(d.ID, c.ID), cmp.Or(d.Subtopic, c.Subtopic), *cmp.Or(d.Retain, &b.Command.Retain)
+	own := client.Command{ID: d.ID, Subtopic: d.Subtopic, Payload: d.Payload, PayloadBase64: d.PayloadBase64}
 	if cmp.Or(d.Payload, d.PayloadBase64) != nil {
 		c.Payload, c.PayloadBase64 = d.Payload, d.PayloadBase64
 	} else if cmp.Or(c.Payload, c.PayloadBase64) != nil {

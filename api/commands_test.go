@@ -83,6 +83,8 @@ func TestWrongBatchSendsNothing(t *testing.T) {
 		{command + "}" + device + `{"key":"e","id":"\n"}`, "line.id"},
 		{command + "}" + device + strings.Repeat("x", 3<<20), "too large"},
 		{`{"command":{"payload":"x","wait_reply":"2m"}}` + device, "line.command.wait_reply"},
+		{command + "}" + device + `{"key":"e","subtopic":"../f"}`, "line.subtopic"},
+		{`{"command":{"payload":"x","subtopic":"#"}}` + device, "line.command.subtopic"},
 		{`{"prefix":"d"}`, "exactly one of"},
 		{"{}" + device, "exactly one of"},
 	} {

@@ -69,6 +69,8 @@ type Command struct {
 
 	IDSource  IDSource
 	WaitReply time.Duration // 0: no reply is expected
+	Retain    bool
+	Subtopic  string // levels below the device's own topic, checked; empty: the channel's topic
 }
 
 // IDSource says who chose the ID of a command, and so whether the command may be a repeat.

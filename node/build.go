@@ -177,7 +177,7 @@ func (n *Node) buildCommands(_ Options, mux rpc.Mux) error {
 	mux[command.KeeperCall] = n.keeper.Answer
 	n.commands = command.New(command.Options{
 		Tables: n.tables, Channels: n.commander, Keeper: n.keeper, Network: n.peer, Locate: n.locator.FindMany,
-		Explain: n.gateway.Explain, Fence: n.fence, Upgrading: n.isAnyGatewayUpgrading,
+		Explain: n.gateway.Explain, Fence: n.fence, Upgrading: n.isAnyGatewayUpgrading, NoteRetained: n.ledger.NoteRetained,
 	})
 	return nil
 }

@@ -128,9 +128,13 @@ func TestChannelService(t *testing.T) {
 		var cmd struct {
 			Key, Cluster, Topic string
 			Payload             []byte `json:"payload_base64"`
+			Retain              bool
 		}
 		if json.Unmarshal(body, &cmd) != nil || cmd.Cluster != "west" || cmd.Topic != "devices/"+cmd.Key+"/commands" {
 			t.Errorf("the service got %s", body)
+		}
+		if cmd.Retain != strings.HasPrefix(string(cmd.Payload), "201") {
+			t.Errorf("the retain flag is wrong in %s", body)
 		}
 		keys.Store(r.Header.Get("Idempotency-Key"), true)
 		status, _ := strconv.Atoi(string(cmd.Payload[:3]))
@@ -177,5 +181,11 @@ func TestChannelService(t *testing.T) {
 	}
 	if distinct != 6 {
 		t.Errorf("%d idempotency keys, want one for each of 6 pairs of device and ID", distinct)
+	}
+	for answer, outcome := range map[string]string{"201": "unknown", `201{"retained":true}`: "retained"} {
+		r, err := w.operator().SendCommand(w.ctx, "b", client.Command{Payload: &answer, Retain: true})
+		if err != nil || r.Outcome != outcome {
+			t.Errorf("retained, %s: %+v, %v; want %s", answer, r, err, outcome)
+		}
 	}
 }

@@ -19,6 +19,7 @@ const (
 	OutcomeAccepted     = "accepted"      // the broker took it and does not tell more
 	OutcomeNoSubscriber = "no_subscriber" // the broker took it, and the device is not subscribed
 	OutcomeOffline      = "offline"       // the broker took it, and the device is not connected
+	OutcomeRetained     = "retained"      // the broker keeps it until the device subscribes
 	OutcomeRejected     = "rejected"      // it was not taken, so sending it again is safe
 	OutcomeUnknown      = "unknown"       // it may or may not have been taken
 	OutcomePlanned      = "planned"       // in a dry run: it would be sent
@@ -49,13 +50,15 @@ type CommandBatch struct {
 	Rate    uint32  `json:"rate,omitempty"` // commands per second; 0: as fast as the brokers take them
 }
 
-// BatchDevice is one line of a list. An ID or a payload replaces that of the batch. The commands of a key that is
+// BatchDevice is one line of a list. Each field that is set replaces that of the batch. The commands of a key that is
 // listed more than once are sent in order.
 type BatchDevice struct {
 	Key           string  `json:"key"`
 	ID            string  `json:"id,omitempty"`
 	Payload       *string `json:"payload,omitempty"`
 	PayloadBase64 *string `json:"payload_base64,omitempty"`
+	Retain        *bool   `json:"retain,omitempty"`
+	Subtopic      string  `json:"subtopic,omitempty"`
 }
 
 // BatchEvent is one line of the answer to a batch: first Start, then a Result for each command, then Summary.

@@ -303,15 +303,20 @@ type Command struct {
 	QoS           *uint8  `json:"qos,omitempty" doc:"0 or 1; left out: the channel's"`
 	ExpirySeconds *uint32 `json:"expiry_seconds,omitempty" doc:"Message expiry; left out: the channel's"`
 	WaitReply     string  `json:"wait_reply,omitempty" doc:"How long to wait for the device's reply, such as 10s; at most 60s"`
+
+	// A gateway of a release without these two fields refuses a command that sets them, and sends nothing.
+	Retain   bool   `json:"retain,omitempty" doc:"The broker keeps the command for later subscriptions; an empty payload deletes the kept one"`
+	Subtopic string `json:"subtopic,omitempty" doc:"Topic levels below the device's own: config stands for devices/{key}/config. Left out: the channel's topic"`
 }
 
 // CommandResult says truthfully what happened to a command.
 type CommandResult struct {
 	ID      string `json:"id"`
-	Outcome string `json:"outcome" doc:"dispatched, no_subscriber, accepted, offline, rejected or unknown"`
+	Outcome string `json:"outcome" doc:"dispatched, no_subscriber, accepted, offline, retained, rejected or unknown"`
 	Detail  string `json:"detail,omitempty"`
 	Cluster string `json:"cluster"`
 	Node    string `json:"node,omitempty"`
+	Topic   string `json:"topic,omitempty" doc:"The whole topic of a command with a subtopic; left out for a repeat"`
 
 	Repeated bool          `json:"repeated,omitempty" doc:"Nothing was sent: this is the result of an earlier try with the ID"`
 	Reply    *CommandReply `json:"reply,omitempty"`

@@ -4,15 +4,18 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
 	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/fsm"
 )
 
 // maxPayload is the most that any channel takes; the cluster's own limit may be lower.
@@ -22,11 +25,13 @@ func (a *app) deviceCommandVerb() *cobra.Command {
 	c := &cobra.Command{
 		Use: "command KEY", Short: "Send a command to a device, or to many", Args: cobra.ExactArgs(1),
 		Long: `Send a command to a device, wherever it is connected, and print the outcome. The exit code is 0 only for the
-outcomes dispatched (the device is subscribed) and accepted (the broker does not say whether it is). With --wait-reply
-it is 0 only if the device replies.
+outcomes dispatched (the device is subscribed), accepted (the broker does not say whether it is) and retained (the broker
+keeps it until the device subscribes). With --wait-reply it is 0 only if the device replies.
 
 With --prefix, --cluster or --file, print one line for each device. The exit code is 0 only if it would be for each.`,
 		Example: `  turnout device command meter-17 --payload read --wait-reply 10s
+  turnout device command meter-17 --subtopic config --payload interval=60 --retain
+  turnout device command meter-17 --subtopic config --payload '' --retain   # deletes the retained command
   turnout device command --prefix meter- --payload reboot --dry-run
   turnout device command --prefix meter- --payload reboot --id reboot-7 --rate 500 --yes`,
 	}
@@ -56,7 +61,7 @@ With --prefix, --cluster or --file, print one line for each device. The exit cod
 		}
 		res, err := cl.SendCommand(ctx, args[0], cmd)
 		if err != nil {
-			return err
+			return explainOlderGateway(err)
 		}
 		return cmp.Or(a.printCommandResult(res), judgeCommand(cmd, res))
 	})
@@ -65,6 +70,8 @@ With --prefix, --cluster or --file, print one line for each device. The exit cod
 // commandFlags describe the message.
 type commandFlags struct {
 	id, payload, file string
+	subtopic          string
+	retain            bool
 	qos               uint8
 	expiry            uint32
 	wait              time.Duration
@@ -74,6 +81,10 @@ func addCommandFlags(c *cobra.Command) *commandFlags {
 	k, f := &commandFlags{}, c.Flags()
 	f.StringVar(&k.payload, "payload", "", "payload as `TEXT`")
 	f.StringVar(&k.file, "payload-file", "", "`FILE` with the payload, - for standard input")
+	f.StringVar(&k.subtopic, "subtopic", "",
+		"topic `LEVELS` below the device's own: config stands for devices/KEY/config (default: the cluster's command topic)")
+	f.BoolVar(&k.retain, "retain", false,
+		"the broker keeps the command for a device that subscribes later; an empty payload deletes it")
 	f.Uint8Var(&k.qos, "qos", 0, "quality of service `QOS`, 0 or 1 (default: the cluster's setting)")
 	f.Uint32Var(&k.expiry, "expiry", 0, "message expiry in `SECONDS` (default: the cluster's setting)")
 	f.StringVar(&k.id, "id", "",
@@ -85,7 +96,10 @@ func addCommandFlags(c *cobra.Command) *commandFlags {
 }
 
 func (k *commandFlags) buildCommand(a *app, changed func(string) bool) (client.Command, error) {
-	cmd, payload := client.Command{ID: k.id}, k.payload
+	cmd, payload := client.Command{ID: k.id, Retain: k.retain, Subtopic: k.subtopic}, k.payload
+	if err := fsm.CheckSubtopic(k.subtopic); err != nil && changed("subtopic") {
+		return cmd, usageError("--subtopic " + err.Error())
+	}
 	if changed("qos") {
 		cmd.QoS = &k.qos
 	}
@@ -113,8 +127,22 @@ func (k *commandFlags) buildCommand(a *app, changed func(string) bool) (client.C
 	return cmd, nil
 }
 
+// explainOlderGateway names the flag that a gateway of an older release has refused as an unknown field.
+func explainOlderGateway(err error) error {
+	if p, ok := errors.AsType[*client.Problem](err); ok {
+		for _, e := range p.Errors {
+			flag := e.Location[strings.LastIndex(e.Location, ".")+1:]
+			if (flag == "retain" || flag == "subtopic") && e.Message == "is not a known field" {
+				return fmt.Errorf("this gateway does not know --%s, and sent nothing; use one of a newer release", flag)
+			}
+		}
+	}
+	return err
+}
+
 func isDelivered(r client.CommandResult) bool {
-	return r.Outcome == client.OutcomeDispatched || r.Outcome == client.OutcomeAccepted
+	return r.Outcome == client.OutcomeDispatched || r.Outcome == client.OutcomeAccepted ||
+		r.Outcome == client.OutcomeRetained
 }
 
 // judgeCommand returns why a result is a failure. A reply proves the delivery, whatever the outcome.
@@ -151,6 +179,9 @@ func (a *app) printCommandResult(r client.CommandResult) error {
 		return a.printJSON(r)
 	}
 	fields := []field{{"outcome", r.Outcome}, {"detail", r.Detail}, {"cluster", r.Cluster}, {"node", r.Node}, {"id", r.ID}}
+	if r.Topic != "" {
+		fields = append(fields, field{"topic", r.Topic})
+	}
 	if r.Repeated {
 		fields = append(fields, field{"repeated", "yes; nothing was sent again"})
 	}

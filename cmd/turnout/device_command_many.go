@@ -160,7 +160,7 @@ func (b *batchReport) explainError(err error) error {
 		return errors.New("this gateway cannot send batches; use one of a newer release")
 	}
 	if b.begun.IsZero() || b.dry {
-		return err
+		return explainOlderGateway(err)
 	}
 	rest := "some others may have got the command"
 	if b.batch.Command.ID != "" {

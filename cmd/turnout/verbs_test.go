@@ -370,6 +370,15 @@ func TestVerbs(t *testing.T) {
 		{"device_command_bytes", "device command d --payload-file -", "\xff\x00", map[string][]answer{
 			"POST /v1/devices/d/commands": ok(client.CommandResult{ID: "x", Outcome: "no_subscriber", Detail: "no matching subscribers", Cluster: "west"}),
 		}},
+		{"device_command_retained", "device command d --payload on --retain --subtopic config", "", map[string][]answer{
+			"POST /v1/devices/d/commands": ok(client.CommandResult{ID: "x", Outcome: "retained", Cluster: "west", Topic: "devices/d/config"}),
+		}},
+		{"device_command_older_gateway", "device command d --payload on --retain", "", map[string][]answer{
+			"POST /v1/devices/d/commands": refused(422, client.Problem{
+				Code: "invalid", Errors: []client.FieldError{{Location: "body.retain", Message: "is not a known field"}},
+			}),
+		}},
+		{"device_command_wrong_subtopic", "device command d --payload on --subtopic /config", "", nil},
 		{"device_command_too_large", "device command d --payload-file -", strings.Repeat("x", maxPayload+1), nil},
 
 		{"gateway_certificates", "gateway certificates", "", map[string][]answer{"GET /v1/certificates": ok(client.CertificateList{Items: []client.Certificate{

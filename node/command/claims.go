@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -54,7 +55,7 @@ func (c *idClaims) sendOnce(
 	name := sha256.Sum256([]byte(cmd.ID + "\x00" + string(key)))
 	r := keeperRequest{
 		Name:    [2]uint64{binary.BigEndian.Uint64(name[:]), binary.BigEndian.Uint64(name[8:])},
-		Payload: xxhash.Sum64(cmd.Payload), Try: rand.Uint64(),
+		Payload: hashMessage(cmd), Try: rand.Uint64(),
 	}
 	keepers := c.listKeepers(r.Name[0])
 	if cmd.IDSource == api.IDOfGateway { // nobody else has it yet, so the command waits for no keeper
@@ -82,6 +83,15 @@ func (c *idClaims) sendOnce(
 			return explainRefusal(answer)
 		}
 	}
+}
+
+// hashMessage tells the messages of one ID apart. For a plain command it is the hash of the payload, as in all releases.
+func hashMessage(cmd api.Command) uint64 {
+	hash := xxhash.Sum64(cmd.Payload)
+	if cmd.Retain || cmd.Subtopic != "" {
+		hash = xxhash.Sum64(fmt.Appendf(nil, "%d %t %s", hash, cmd.Retain, cmd.Subtopic))
+	}
+	return hash
 }
 
 // listKeepers ranks the roster by rendezvous hashing. This gateway is added, so that it knows its own commands even if
@@ -170,7 +180,7 @@ func encodeResult(r client.CommandResult) string {
 func explainRefusal(a keeperAnswer) (r client.CommandResult) {
 	switch {
 	case a.Status == statusOtherPayload:
-		return rejectCommand("the command id was used for another payload")
+		return rejectCommand("the command id was used for another payload, subtopic or retain flag")
 	case a.Status == statusFull:
 		return rejectCommand("a gateway has no room for more command IDs; it keeps each for 10 minutes")
 	case json.Unmarshal([]byte(a.Result), &r) != nil:

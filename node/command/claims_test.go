@@ -141,8 +141,10 @@ func TestLifeOfAnID(t *testing.T) {
 		a.sendOnce(t.Context(), "valve", cmd, func() client.CommandResult { return rejectCommand("no") })
 		b.sendCommand(cmd)
 		f.wantSent(t, 1)
-		if r := a.sendCommand(api.Command{ID: "a", Payload: []byte("other")}); r.Outcome != "rejected" {
-			t.Errorf("another payload: %+v", r)
+		for _, other := range []api.Command{{Payload: []byte("other")}, {Retain: true}, {Subtopic: "config"}} {
+			if other.ID = "a"; a.sendCommand(other).Outcome != "rejected" {
+				t.Errorf("the ID also served %+v", other)
+			}
 		}
 		time.Sleep(retention)
 		a.sendCommand(cmd)

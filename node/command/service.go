@@ -51,6 +51,8 @@ type Options struct {
 	Explain  func(route.ExplainRequest) route.Explanation
 	// Upgrading reports whether any gateway is handing over to a new process.
 	Upgrading func() bool
+	// NoteRetained keeps an unfinished copy from undoing a retained command. It may be nil.
+	NoteRetained func(ctx context.Context, o fsm.SessionOwner, at fsm.Place, topic string, payload []byte)
 }
 
 // Service implements api.Commander and api.CommandPlanner. Any goroutine may use it.
@@ -108,15 +110,18 @@ func (s *Service) runIfOpen(id string, work func() client.CommandResult) client.
 
 // Send implements api.Commander.
 func (s *Service) Send(ctx context.Context, to api.Target, cmd api.Command) client.CommandResult {
+	var topic string // it is not stored with the ID, so that the devices of a batch share one stored result
 	result := s.runIfOpen(cmd.ID, func() client.CommandResult {
 		return s.ids.sendOnce(ctx, to.Key, cmd, func() client.CommandResult {
 			result, reply := s.publishCommand(ctx, to, cmd)
 			if reply != nil {
 				awaitReply(ctx, reply, cmd.WaitReply, &result)
 			}
+			topic, result.Topic = result.Topic, ""
 			return result
 		})
 	})
+	result.Topic = topic
 	if result.Cluster == "" {
 		result.Cluster = string(to.Cluster.Name)
 	}
@@ -127,18 +132,22 @@ func (s *Service) Send(ctx context.Context, to api.Target, cmd api.Command) clie
 func (s *Service) PlanCommand(to api.Target, cmd api.Command) client.CommandResult {
 	return s.runIfOpen(cmd.ID, func() client.CommandResult {
 		found := s.findDevice(context.Background(), to.Key)
-		at, carried := s.o.Tables.SessionPlace(to.Key, false)
+		at, carried := s.o.Tables.SessionPlace(to.Key, cmd.Retain)
 		if !carried {
 			at = fsm.Place{}
 		}
 		target := s.chooseTarget(to, found, at)
 		result := client.CommandResult{Outcome: client.OutcomePlanned}
-		if why := channel.CheckCommand(target, convertCommand(cmd)); why != "" {
+		topic, why := s.checkCommand(target, cmd)
+		if why != "" {
 			result = rejectCommand(why)
 		} else if target.Presence == channel.Absent {
 			result = client.CommandResult{Outcome: client.OutcomeOffline, Detail: "the device is not connected"}
 		}
 		result.Cluster, result.Node = string(target.Cluster.Name), string(target.Node.Name)
+		if cmd.Subtopic != "" {
+			result.Topic = topic
+		}
 		return result
 	})
 }
@@ -148,30 +157,49 @@ func (s *Service) publishCommand(
 	ctx context.Context, to api.Target, cmd api.Command,
 ) (client.CommandResult, *channel.PendingReply) {
 	found := s.findDevice(ctx, to.Key)
-	at, done, err := s.o.Fence.BeginPublish(ctx, to.Key, false)
+	at, done, err := s.o.Fence.BeginPublish(ctx, to.Key, cmd.Retain)
 	if err != nil {
 		return rejectCommand(err.Error()), nil
 	}
 	defer done()
 	target := s.chooseTarget(to, found, at)
+	var topic string
+	if cmd.Retain || cmd.Subtopic != "" { // Publish checks all that concerns a plain command
+		var why string
+		if topic, why = s.checkCommand(target, cmd); why != "" {
+			return client.CommandResult{Outcome: client.OutcomeRejected, Detail: why, Cluster: string(target.Cluster.Name)}, nil
+		}
+	}
 	converted := convertCommand(cmd)
 	converted.ReplyPlaces = func() []fsm.Place { return s.listReplyPlaces(target, found) }
 	d := s.o.Channels.Publish(ctx, target, converted)
 	if target.Parts.ClientID == "" && target.Cluster.Spec.Channel.Kind == fsm.ChannelEMQX {
 		d.Result = channel.WithoutProof(d.Result)
 	}
-	if found.Presence() == locator.Unknown && at == (fsm.Place{}) && d.Outcome == driver.Accepted {
+	if found.Presence() == locator.Unknown && at == (fsm.Place{}) &&
+		(d.Outcome == driver.Accepted || d.Outcome == driver.Retained) {
 		d.Detail = strings.TrimPrefix(d.Detail+"; "+guessedHome, "; ")
 	}
-	return client.CommandResult{
+	switch {
+	case !cmd.Retain || d.Outcome == driver.Rejected:
+	case at != fsm.Place{}:
+		s.noteRetained(ctx, to.Key, at, topic, cmd.Payload)
+	case len(cmd.Payload) == 0:
+		d.Result = s.deleteElsewhere(ctx, target, found, cmd.Subtopic, d.Result)
+	}
+	result := client.CommandResult{
 		Outcome: string(d.Outcome), Detail: d.Detail, Cluster: string(target.Cluster.Name), Node: string(d.Node.Name),
-	}, d.Reply
+	}
+	if cmd.Subtopic != "" {
+		result.Topic = topic
+	}
+	return result, d.Reply
 }
 
 func convertCommand(cmd api.Command) channel.Command {
 	return channel.Command{
 		ID: cmd.ID, Payload: cmd.Payload, QoS: new(cmd.QoS), ExpirySeconds: new(uint32(cmd.Expiry / time.Second)),
-		WantsReply: cmd.WaitReply > 0,
+		WantsReply: cmd.WaitReply > 0, Retain: cmd.Retain, Subtopic: cmd.Subtopic,
 	}
 }
 

@@ -35,6 +35,8 @@ type Command struct {
 	QoS           *uint8  // 0 or 1, nil for the channel's
 	ExpirySeconds *uint32 // nil for the channel's
 	WantsReply    bool    // see Delivery.Reply
+	Retain        bool    // with an empty payload, it deletes the retained message
+	Subtopic      string  // see [fsm.ChannelSpec.OwnTopic]; empty for the channel's topic
 	// ReplyPlaces returns where the device may answer, the most likely place first. It is called again while the
 	// command waits. If it is nil, only the target counts, and the wait ends with the connection to it.
 	ReplyPlaces func() []fsm.Place
@@ -48,7 +50,7 @@ const (
 // prepare checks a command against its channel and fills in the topic; why is empty when all is well.
 func prepare(t Target, cmd Command) (m driver.Message, why string) {
 	ch := &t.Cluster.Spec.Channel
-	m = driver.Message{ID: cmd.ID, Payload: cmd.Payload, QoS: ch.QoS, Expiry: ch.ExpirySeconds}
+	m = driver.Message{ID: cmd.ID, Payload: cmd.Payload, QoS: ch.QoS, Expiry: ch.ExpirySeconds, Retain: cmd.Retain}
 	if cmd.QoS != nil {
 		m.QoS = *cmd.QoS
 	}
@@ -64,8 +66,11 @@ func prepare(t Target, cmd Command) (m driver.Message, why string) {
 		return m, "the QoS must be 0 or 1"
 	case cmd.ID != "" && (len(cmd.ID) > maxIDBytes || !driver.IsPrintable(cmd.ID)):
 		return m, "the command id must be at most 128 bytes of printable text"
+	case cmd.Retain && ch.Kind == fsm.ChannelMQTT && ch.URL != "" && retainsPerNode(t.Cluster):
+		return m, "each RabbitMQ node keeps its own retained messages, and --channel-url may lead to any of them; " +
+			"remove it from the cluster to retain commands"
 	}
-	m.Topic, why = fillTopic(ch.Topic, t)
+	m.Topic, why = FindTopic(t, cmd.Subtopic)
 	if why == "" && cmd.WantsReply {
 		m.ResponseTopic, why = fillReplyTopic(t, m)
 	}

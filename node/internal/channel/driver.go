@@ -72,7 +72,11 @@ func (c *Commander) publishWithSpec(ctx context.Context, s fsm.ClusterSpec, t Ta
 	if api, ok := publisher.(driver.MountpointReader); ok {
 		mountpoint, missing = c.findMountpoint(ctx, api, t)
 	}
-	m.Topic = mountTopic(m.Topic, mountpoint) // not the response topic: the broker mounts what the device publishes
+	if c.endsWithinMountpoint(t, mountpoint) {
+		m.Topic = mountpoint + m.Topic
+	} else {
+		m.Topic = mountTopic(m.Topic, mountpoint) // not the response topic: the broker mounts what the device publishes
+	}
 	r, clients := publisher.Publish(ctx, m)
 	if r = resultForDevice(ctx, clients, t, m.Topic, r); missing && r.Outcome != driver.Rejected {
 		r.Detail = detailUnmounted + r.Detail

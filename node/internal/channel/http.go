@@ -37,6 +37,7 @@ type serviceRequest struct {
 	QoS           uint8           `json:"qos"`
 	ExpirySeconds uint32          `json:"expiry_seconds,omitempty"`
 	ResponseTopic string          `json:"response_topic,omitempty"`
+	Retain        bool            `json:"retain,omitempty"`
 }
 
 // postToService hands a message to the channel service of the target's cluster.
@@ -48,7 +49,7 @@ func (c *Commander) postToService(ctx context.Context, t Target, m driver.Messag
 	request := serviceRequest{
 		ID: m.ID, Key: t.Key, ClientID: t.Parts.ClientID, Cluster: t.Cluster.Name, Node: t.Node.Name,
 		NodeAddress: t.Node.Address, Topic: m.Topic, Payload: base64.StdEncoding.EncodeToString(m.Payload), QoS: m.QoS,
-		ExpirySeconds: m.Expiry, ResponseTopic: m.ResponseTopic,
+		ExpirySeconds: m.Expiry, ResponseTopic: m.ResponseTopic, Retain: m.Retain,
 	}
 	if t.Presence != PresenceUnknown {
 		request.Connected = new(t.Presence == Connected)
@@ -60,6 +61,8 @@ func (c *Commander) postToService(ctx context.Context, t Target, m driver.Messag
 	key := fmt.Sprintf("cmd_%.16x", sha256.Sum256([]byte(m.ID+"\x00"+string(t.Key))))
 	response, err := sender.Post(httptrace.WithClientTrace(ctx, trace), t.Cluster.Spec.Channel.URL, key, body)
 	switch {
+	case err == nil && m.Retain:
+		return requireRetainConfirmed(response, readServiceResponse(response, t.Presence))
 	case err == nil:
 		return readServiceResponse(response, t.Presence)
 	case reached.Load():
@@ -93,6 +96,22 @@ func readServiceResponse(r signedhttp.Response, presence Presence) driver.Result
 		return driver.Result{Outcome: driver.Accepted, Detail: detail}
 	}
 	return driver.Result{Outcome: driver.Unknown, Detail: detail + " and an outcome that does not exist"}
+}
+
+// requireRetainConfirmed doubts the success of a service that does not confirm the retain flag. A service that was
+// written before the flag existed ignores it.
+func requireRetainConfirmed(response signedhttp.Response, r driver.Result) driver.Result {
+	var body struct {
+		Retained bool `json:"retained"`
+	}
+	_ = json.Unmarshal(response.Body, &body) // any other body confirms nothing
+	if !body.Retained && isTaken(r) {
+		return driver.Result{
+			Outcome: driver.Unknown,
+			Detail:  `the channel service took it, but did not answer "retained": true, so it may have ignored the retain flag`,
+		}
+	}
+	return r
 }
 
 // readServiceSecret follows the reference to the key of signatures. Errors name the reference only.

@@ -108,14 +108,19 @@ func (m *mountpoints) readListeners(
 
 // differByClient reports whether the cluster was seen to have a mountpoint with a placeholder.
 func (m *mountpoints) differByClient(cluster fsm.ClusterID) bool {
+	return slices.ContainsFunc(m.listKnown(cluster), hasPlaceholder)
+}
+
+// listKnown returns the mountpoints that the cluster's listeners were seen to have.
+func (m *mountpoints) listKnown(cluster fsm.ClusterID) []string {
 	entry, ok := m.clusters.Load(cluster)
 	if !ok {
-		return false
+		return nil
 	}
 	l := entry.(*listenerMountpoints)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.ContainsFunc(listMountpoints(l.byPort, ""), hasPlaceholder)
+	return listMountpoints(l.byPort, "")
 }
 
 // sweep forgets the clusters that are gone.
@@ -125,6 +130,17 @@ func (m *mountpoints) sweep(topo *fsm.Topology) {
 			m.clusters.Delete(id)
 		}
 	}
+}
+
+// endsWithinMountpoint reports whether the device's own topic is no more than the start of a mountpoint that all devices
+// share. The operator did not write the mountpoint there: below "acme/", the device "acme" with the subtopic "pump/set"
+// must not reach the device "pump".
+func (c *Commander) endsWithinMountpoint(t Target, mountpoint string) bool {
+	if mountpoint == "" || !slices.Contains(c.mountpoints.listKnown(t.Cluster.ID), mountpoint) {
+		return false
+	}
+	own, why := fillTopic(t.Cluster.Spec.Channel.OwnTopic(), t)
+	return why == "" && strings.HasPrefix(mountpoint, own+"/")
 }
 
 // mountTopic puts the mountpoint before a topic, unless the operator has written it into the channel's template.

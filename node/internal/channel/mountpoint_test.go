@@ -43,6 +43,8 @@ func TestCommandReachesADeviceBehindAMountpoint(t *testing.T) {
 		{"only the user is known", "u/${username}/", "", Parts{Username: "ann"}, "", "u/ann/" + topic},
 		{"the user is not known", "u/${username}/", "", meter, "", topic},
 		{"already in the template", "acme/", "acme/", meter, "acme/cmd/{key}", "acme/cmd/meter-1"},
+		{"the key equals a fixed one", "meter-1/", "meter-1/", meter, "{key}/cmd", "meter-1/meter-1/cmd"},
+		{"the key is its own", "${clientid}/", "meter-1/", meter, "{key}/cmd", "meter-1/cmd"},
 		{"delayed", "acme/", "acme/", meter, "$delayed/5/cmd/{key}", "$delayed/5/acme/cmd/meter-1"},
 	} {
 		published := make(chan string, 1)
@@ -66,7 +68,9 @@ func TestCommandReachesADeviceBehindAMountpoint(t *testing.T) {
 		if c.template != "" {
 			x.Cluster.Spec.Channel.Topic = c.template
 		}
-		commander, _ := newCommander(t, tables.Empty(t), newTestMetrics())
+		known := tables.Empty(t)
+		known.AddCluster("west", 1) // the commander forgets the mountpoints of other clusters
+		commander, _ := newCommander(t, known, newTestMetrics())
 		d := commander.Publish(t.Context(), x, Command{})
 		if len(published) == 0 || c.session != "" && d.Outcome != driver.Dispatched {
 			t.Fatalf("%s: %+v", c.name, d)

@@ -14,6 +14,7 @@ import (
 type session5 struct {
 	client    *paho.Client
 	maxPacket uint32 // what the broker takes, 0 for any
+	noRetain  bool   // the broker said Retain Available 0 (MQTT 5.0 §3.2.2.3.5)
 	// ended ends with the connection. The client alone would let a publish wait for its PUBACK until its time is over.
 	ended context.Context
 	end   context.CancelFunc
@@ -56,6 +57,7 @@ func connect5(ctx context.Context, conn *boundedConn, login mqttLogin) (mqttSess
 		if ack.Properties != nil && ack.Properties.MaximumPacketSize != nil {
 			s.maxPacket = *ack.Properties.MaximumPacketSize
 		}
+		s.noRetain = ack.Properties != nil && !ack.Properties.RetainAvailable
 		return s, driver.Result{}, false
 	case late:
 		return nil, driver.Reject("channel unreachable"), false
@@ -74,6 +76,9 @@ func connect5(ctx context.Context, conn *boundedConn, login mqttLogin) (mqttSess
 
 // publish implements mqttSession.
 func (s *session5) publish(ctx context.Context, m driver.Message) (driver.Result, bool) {
+	if m.Retain && s.noRetain {
+		return driver.Reject("the broker has turned retained messages off"), false
+	}
 	p := &paho.Publish{QoS: m.QoS, Topic: m.Topic, Payload: m.Payload, Properties: &paho.PublishProperties{}}
 	p.Retain, p.Properties.ResponseTopic = m.Retain, m.ResponseTopic
 	if m.Expiry > 0 {

@@ -88,7 +88,7 @@ func (c *Commander) publishInWindow(ctx context.Context, t Target, cmd Command) 
 			break
 		}
 	}
-	if home.ID != 0 && d.Node.ID != home.ID && mayArrive(d.Result) {
+	if home.ID != 0 && d.Node.ID != home.ID && !m.Retain && mayArrive(d.Result) {
 		d.Detail += "; the device's own node is unavailable, and a session that only this node has misses the message"
 	}
 	return d
@@ -107,7 +107,7 @@ func listNodesToTry(t Target, m driver.Message) []fsm.Node {
 	if spec.Channel.Kind == fsm.ChannelMQTT {
 		dialsNode = spec.Channel.URL == ""
 	}
-	if !dialsNode || !spec.NodesShare() {
+	if !dialsNode || !spec.NodesShare() || m.Retain && retainsPerNode(t.Cluster) {
 		return nodes
 	}
 	for _, n := range t.Cluster.Nodes {
@@ -138,6 +138,9 @@ func (c *Commander) publishAtNode(ctx context.Context, t Target, m driver.Messag
 		d.Result = c.postToService(ctx, t, m)
 	default:
 		d.Result = c.publishByDriver(ctx, t, m)
+	}
+	if m.Retain {
+		d.Result = resultOfRetained(m, d.Result)
 	}
 	if d.Reply != nil && !mayArrive(d.Result) {
 		d.Reply.stopWaiting()

@@ -23,6 +23,7 @@ const (
 	NoSubscriber Outcome = "no_subscriber" // the broker took it, and the device is not subscribed
 	Accepted     Outcome = "accepted"      // the broker took it and does not tell more; the device is not known to be away
 	Offline      Outcome = "offline"       // the broker took it, and it or the gateways say that the device is not connected
+	Retained     Outcome = "retained"      // the broker keeps it, and the device is not connected or not subscribed
 	Rejected     Outcome = "rejected"      // certainly not taken: refused here or by the broker, or never handed over
 	Unknown      Outcome = "unknown"       // it may or may not have been taken: no answer in time
 )

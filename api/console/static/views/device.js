@@ -121,14 +121,18 @@ export async function open(page, { key }) {
   }
 
   function command() {
-    const outcomes = { dispatched: ['ok', 'Delivered to the device’s session'], accepted: ['ok', 'The broker took it'], no_subscriber: ['warn', 'Nobody subscribed to the topic'], offline: ['warn', 'The device is offline'], rejected: ['bad', 'Refused'], unknown: ['warn', 'The outcome is not known'] }
+    const outcomes = { dispatched: ['ok', 'Delivered to the device’s session'], accepted: ['ok', 'The broker took it'], retained: ['ok', 'The broker keeps it until the device subscribes'], no_subscriber: ['warn', 'Nobody subscribed to the topic'], offline: ['warn', 'The device is offline'], rejected: ['bad', 'Refused'], unknown: ['warn', 'The outcome is not known'] }
     ask({
-      title: `Send a command to ${key}`, action: 'Send', fields: [{ name: 'payload', label: 'Payload', type: 'textarea', rows: 5 }],
+      title: `Send a command to ${key}`, action: 'Send', fields: [
+        { name: 'payload', label: 'Payload', type: 'textarea', rows: 5 },
+        { name: 'subtopic', label: 'Subtopic', hint: 'Levels below the device’s own topic, such as config. Empty: the cluster’s command topic.' },
+        { name: 'retain', label: 'Retain', type: 'checkbox', hint: 'The broker keeps the command for a device that subscribes later. An empty payload deletes it.' },
+      ],
       async submit(v) {
-        const done = await call('POST', here + '/commands', { body: { payload: v.payload } })
+        const done = await call('POST', here + '/commands', { body: { payload: v.payload, subtopic: v.subtopic || undefined, retain: v.retain || undefined } })
         const [kind, text] = outcomes[done.outcome] || ['off', words(done.outcome)]
         if (kind !== 'ok') throw new Error(text + (done.detail ? ': ' + done.detail : ''))
-        notice(text)
+        notice(v.retain && !v.payload ? 'The retained command is deleted' : text)
       },
     })
   }
