@@ -219,6 +219,7 @@ func (k *link) settleTransfer(ack packet.Ack) {
 		return
 	}
 	delete(k.inFlight, ack.ID)
+	k.awaitsMore.Store(len(k.inFlight) > 0)
 	if k.progress++; k.leaving {
 		k.session.changed.Broadcast()
 	}

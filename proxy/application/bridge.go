@@ -41,3 +41,13 @@ func (s *session) addBridgeOptions(f *fsm.ApplicationFilter) {
 func (s *session) isBridgeState(topic []byte) bool {
 	return s.connect.Bridge && s.connect.HasWill && bytes.Equal(topic, s.connect.Will.Topic)
 }
+
+// warnOfBridgeState notes that a broker has refused the state of a bridge. That raises no alarm, because most access rules
+// forbid $SYS, and no message of a device depends on it. The caller holds s.mu.
+func (s *session) warnOfBridgeState(refusal string) {
+	for _, l := range s.legs {
+		if l.carriesWill() {
+			l.warning = refusal + "; allow that topic, or set notifications_local_only in the bridge"
+		}
+	}
+}

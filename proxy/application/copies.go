@@ -1,6 +1,7 @@
 package application
 
 import (
+	"cmp"
 	"fmt"
 	"hash/crc32"
 	"slices"
@@ -63,25 +64,39 @@ func cutMark(p *packet.Publish) (m mark, found bool) {
 	return m, err == nil
 }
 
-// orderCopies extends the order of a message's copies by the legs that get one now. Legs without MQTT 5 come first,
-// because their copy can have no mark. If an earlier copy is given up, the later ones name a leg that never had the
-// message, so all are sent again. The caller holds the session's lock.
+// orderCopies extends the order of a message's copies by the legs that get one now. If an earlier copy was not
+// acknowledged, applications may have skipped the later ones in vain. So those are sent again, and the failed leg comes
+// last. The caller holds the session's lock.
 func (m *message) orderCopies(legs []*leg) {
-	if len(legs) == 0 || len(legs) == 1 && len(m.order) == 0 {
+	if !m.fansOut || len(legs) == 0 {
 		return
 	}
-	isGivenUp := func(l *leg) bool { return !slices.Contains(legs, l) && !slices.Contains(m.takenBy, l) }
-	if i := slices.IndexFunc(m.order, isGivenUp); i >= 0 {
+	hasFailed := func(l *leg) bool { return !slices.Contains(m.takenBy, l) }
+	failed := slices.DeleteFunc(slices.Clone(m.order), func(l *leg) bool { return !hasFailed(l) })
+	if i := slices.IndexFunc(m.order, hasFailed); i >= 0 {
 		m.order = m.order[:i]
 		m.takenBy = slices.DeleteFunc(m.takenBy, func(l *leg) bool { return !slices.Contains(m.order, l) })
 	}
-	for _, hasMarks := range []bool{false, true} {
-		for _, l := range legs {
-			if l.link != nil && (l.link.version == mqtt.V5) == hasMarks && !slices.Contains(m.order, l) {
-				m.order = append(m.order, l)
-			}
+	// The first copy should be one that every application hears. A copy without MQTT 5 can have no mark.
+	rank := func(l *leg) int {
+		switch {
+		case slices.Contains(failed, l):
+			return 3
+		case l.link.version != mqtt.V5:
+			return 0
+		case l.missed && !l.link.hasLasted():
+			return 2
 		}
+		return 1
 	}
+	added := slices.DeleteFunc(slices.Clone(legs), func(l *leg) bool { return l.link == nil || slices.Contains(m.order, l) })
+	slices.SortFunc(added, func(a, b *leg) int { return cmp.Or(rank(a)-rank(b), compareAge(a.place, b.place)) })
+	m.order = append(m.order, added...)
+}
+
+// compareAge puts the older broker first, because an absent application has no subscriptions at a new one.
+func compareAge(a, b fsm.Leg) int {
+	return cmp.Or(cmp.Compare(a.Cluster, b.Cluster), cmp.Compare(a.Node, b.Node))
 }
 
 // markCopy marks p, the copy of a message for a link, unless that makes it too large for the broker.
@@ -101,7 +116,7 @@ func (m *message) markCopy(p *packet.Publish, k *link) {
 
 // markWill marks the will for a leg like a copy of a message, if several legs carry it.
 func (l *leg) markWill(will *mqtt.Will) {
-	places := l.session.willPlaces
+	places := slices.SortedFunc(slices.Values(l.session.willPlaces), compareAge)
 	if i := slices.Index(places, l.place); i >= 0 && len(places) > 1 {
 		p := packet.Publish{Topic: will.Topic, Payload: will.Payload, Properties: will.Properties}
 		mark{l.session.since, places[:i]}.addTo(&p)
@@ -119,12 +134,33 @@ func (l *leg) isCopy(p *packet.Publish) bool {
 	}
 	if p.Retain { // the earlier brokers may have lost their values, so only one that has arrived counts
 		seen, source := &s.inbound.retained, uint64(l.place.Cluster)<<32|uint64(l.place.Node)
-		return seen.count(seen.hash(p)^uint64(m.sent.UnixMicro()), []uint64{source}, len(s.legs))
+		return seen.count(seen.hash(p)^uint64(m.sent.UnixMicro()), []uint64{source}, len(s.legs)) || l.hasNewerValue(p, m.sent)
 	}
 	return slices.ContainsFunc(m.earlier, func(place fsm.Leg) bool {
 		other := s.findLeg(place)
 		return other != nil && other != l && other.hasHeard(m.sent)
 	})
+}
+
+// markedValue is the newest marked retained message that the application has got on a topic.
+type markedValue struct {
+	sent time.Time
+	from *leg
+}
+
+// hasNewerValue reports whether another leg has brought a later retained message on the topic of p. A broker that was down
+// has missed that one, and its own value must not be the application's last.
+func (l *leg) hasNewerValue(p *packet.Publish, sent time.Time) bool {
+	in := &l.session.inbound
+	if in.newest == nil || len(in.newest) >= maxTallied {
+		in.newest = map[uint64]markedValue{}
+	}
+	topic := l.session.values.hashTopic(p.Topic)
+	last := in.newest[topic]
+	if sent.After(last.sent) {
+		in.newest[topic] = markedValue{sent, l}
+	}
+	return last.from != l && last.sent.Sub(sent) > clockMargin
 }
 
 // hasHeard reports whether the leg is connected, and its broker has had the subscriptions since a message was sent.

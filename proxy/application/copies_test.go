@@ -55,23 +55,24 @@ func TestCopyIsKeptIfTheEarlierLegMissedIt(t *testing.T) {
 		w.east.behave(behaviour{down: true})
 		wantEqual(t, "while east is down", countArrivals(app, map[*peer]packet.Publish{w.west.link(): west}), 1)
 		w.east.behave(behaviour{})
-		pass(5 * time.Second)
+		pass(10 * time.Second)
 		wantEqual(t, "from before its return", countArrivals(app, map[*peer]packet.Publish{w.west.link(): west}), 1)
 		_, west = broadcast(w, app, false)
 		wantEqual(t, "from after its return", countArrivals(app, map[*peer]packet.Publish{w.west.link(): west}), 0)
 	})
 }
 
-func TestCopiesAreSentAgainIfTheFirstIsGivenUp(t *testing.T) {
+func TestCopiesAreSentAgainIfTheFirstFails(t *testing.T) {
 	runWorld(t, func(t *testing.T, w *world) {
 		app := w.connect(0, 0)
 		app.publish(1, "all", "m")
 		w.west.link().acknowledge(w.west.link().expectMessage("m").ID)
-		w.east.behave(behaviour{down: true})
-		w.Write(&fsm.UpdateNodes{Cluster: "east", Upsert: []fsm.NodeChange{{Name: "east", Address: "east:1883", State: fsm.NodeDown}}})
+		w.east.link().Close() // it may come back before the members of a $share group have subscribed again
 		again := w.west.link().expectMessage("m")
-		m, _ := cutMark(&again)
-		wantEqual(t, "earlier legs", len(m.earlier), 0)
+		wantEqual(t, "legs before west", countEarlier(again), 0)
+		w.west.link().acknowledge(again.ID)
+		pass(2 * time.Second)
+		wantEqual(t, "legs before east", countEarlier(w.east.link().expectMessage("m")), 1)
 	})
 }
 
@@ -125,5 +126,30 @@ func TestOverlappingFiltersGiveOneCopy(t *testing.T) {
 		wantEqual(t, "merged copies", count(false, []int{0, 1, 2}, []int{2, 1, 0}), 2)
 		wantEqual(t, "queued without identifiers", count(false, nil, nil), 2)
 		wantEqual(t, "retained values", count(true, []int{0}, []int{1}), 2)
+	})
+}
+
+func countEarlier(p packet.Publish) int {
+	m, _ := cutMark(&p)
+	return len(m.earlier)
+}
+
+func TestNewBrokerGetsTheLastCopy(t *testing.T) {
+	runWorld(t, func(t *testing.T, w *world) {
+		added := w.addBroker("a-first", behaviour{})
+		broadcast(w, w.connect(0, 0), false)
+		wantEqual(t, "legs before it", countEarlier(added.link().expectMessage("m")), 2)
+	})
+}
+
+func TestOlderRetainedBroadcastNeverComesLast(t *testing.T) {
+	runWorld(t, func(t *testing.T, w *world) {
+		app := w.connect(0, 0)
+		_, older := broadcast(w, app, true)
+		pass(time.Minute)
+		newer, _ := broadcast(w, app, true)
+		app.subscribe("all", 1)
+		wantEqual(t, "newer values", countArrivals(app, map[*peer]packet.Publish{w.east.link(): newer}), 1)
+		wantEqual(t, "older values", countArrivals(app, map[*peer]packet.Publish{w.west.link(): older}), 0)
 	})
 }

@@ -26,7 +26,8 @@ type deliveries struct {
 	bytes    int                // in all inboxes
 	room     sync.Cond          // a paused link may go on
 	origins  origins
-	retained tally // of marked copies
+	retained tally                  // of marked copies
+	newest   map[uint64]markedValue // by the hash of the topic
 	count    uint64
 	metric   prometheus.Counter
 
@@ -214,7 +215,7 @@ func (l *leg) deliverNext() bool {
 	d := l.inbox.pop()
 	l.chargeInbox(-d.cost)
 	expired := !d.arrived.IsZero() && d.ReduceExpiry(time.Since(d.arrived)) // [MQTT-3.3.2-5]
-	if expired || isGatewayTopic(d.Topic) || l.isCopy(&d.Publish) || l.isOutdated(&d.Publish) {
+	if expired || isGatewayTopic(d.Topic) || l.isOutdated(&d.Publish) || l.isCopy(&d.Publish) {
 		receipt{d.link, d.ID, d.QoS}.send()
 		return true
 	}

@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -29,6 +30,8 @@ type link struct {
 	version mqtt.Version
 	began   time.Time
 	stop    context.CancelCauseFunc
+
+	awaitsMore atomic.Bool // a PUBACK has come, and others are still due
 
 	// From the CONNACK.
 	offers         packet.Properties
@@ -67,6 +70,11 @@ func newLink(l *leg, n fsm.Node, conn net.Conn, v mqtt.Version) *link {
 	k.in = bufio.NewReaderSize(readerFunc(func(p []byte) (int, error) {
 		if k.pingInterval > 0 { // only time spent reading counts as the broker's silence
 			_ = conn.SetReadDeadline(time.Now().Add(3 * l.session.srv.timers.ping))
+		}
+		// With Nagle's algorithm, Mosquitto holds its next PUBACK until TCP has acknowledged the last one. A lane sends
+		// nothing meanwhile that could carry that acknowledgement.
+		if k.awaitsMore.Swap(false) {
+			acknowledgeSegments(conn)
 		}
 		return source.Read(p)
 	}), bufferBytes/2)
@@ -139,7 +147,9 @@ func (k *link) attach() {
 	s, l := k.session, k.leg
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	l.deaf = l.deaf || (s.resumed || s.accepted) && !(l.subscribed && k.sessionPresent)
+	// Mosquitto 2.0.11 keeps a session through a restart, but not its $share filters.
+	kept := l.subscribed && k.sessionPresent && !(s.accepted && s.subs.anyShared)
+	l.deaf = l.deaf || (s.resumed || s.accepted) && !kept
 	if l.subscribed && !k.sessionPresent && len(s.subs.filters) > 0 {
 		now := time.Now().UTC().Format(time.RFC3339)
 		l.warning = "the broker had no session at " + now + "; messages may be missing"

@@ -60,7 +60,7 @@ func (t *tally) count(key uint64, some []uint64, all int) (repeated bool) {
 
 // resetTallies forgets the counts before the filters change. The caller holds s.mu.
 func (s *session) resetTallies() {
-	s.inbound.retained = tally{}
+	s.inbound.retained, s.inbound.newest = tally{}, nil
 	for _, l := range s.legs {
 		if l.link != nil {
 			l.link.overlaps = tally{}

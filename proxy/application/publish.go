@@ -40,7 +40,8 @@ type message struct {
 	deadline time.Time
 	after    uint64 // requests that came before it
 	takenBy  []*leg // that need not get it again
-	order    []*leg // of its copies, if it has several
+	order    []*leg // of its copies
+	fansOut  bool   // it is for several brokers
 	heard    bool   // a broker may have had a subscriber
 	attempts int    // that reached a broker
 	breaks   int    // attempts during which a link broke
@@ -180,7 +181,7 @@ func (s *session) sendMessages(key fsm.DeviceKey, messages []*message) {
 			m.failure = outcome{}
 			continue
 		}
-		m.failure = failure
+		m.failure, m.fansOut = failure, m.fansOut || len(places) > 1
 		// Held messages fill the application's window, which stops those for working brokers. But in MQTT 3.1.1 a
 		// refusal ends the connection, so there it comes as late as possible.
 		if hopeless && (m.QoS == 0 || s.connect.Version == mqtt.V5) {
@@ -209,7 +210,10 @@ func (s *session) finishMessage(m *message) {
 		out.metric.Inc()
 	} else {
 		m.failure.text = fmt.Sprintf("publish to %.128q: %s", m.Topic, m.failure.text)
-		if s.shouldDrop(m) {
+		if s.isBridgeState(m.Topic) && m.failure.isFinal() {
+			s.warnOfBridgeState(m.failure.text)
+			m.failure = outcome{}
+		} else if s.shouldDrop(m) {
 			s.noteDrop(m.failure.reason, m.failure.text)
 			m.failure = outcome{}
 		} else {

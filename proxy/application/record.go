@@ -174,6 +174,17 @@ func (s *session) saveRecord(ctx context.Context) (err error) {
 	return err
 }
 
+// saveFilters is saveRecord with more patience for a slow leader, because few clients repeat a refused SUBSCRIBE.
+func (s *session) saveFilters() error {
+	for began := time.Now(); ; {
+		err := s.saveRecord(s.legsCtx)
+		isSlow := errors.Is(err, fsm.ErrTimeout) || errors.Is(err, fsm.ErrUnknown)
+		if !isSlow || time.Since(began) >= s.srv.timers.hold || !pause(s.legsCtx, s.srv.timers.retry) {
+			return err
+		}
+	}
+}
+
 // isSameRecord spares reflection the filters, which may be many.
 func isSameRecord(a, b fsm.Application) bool {
 	sameFilters := slices.Equal(a.Filters, b.Filters)

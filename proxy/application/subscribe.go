@@ -118,7 +118,7 @@ func (s *session) serveTogether(requests []packet.Request) {
 	differs := func(c *change) bool { return c.applied && c.before != s.subs.filters[c.text] }
 	if s.expiry > 0 && slices.ContainsFunc(changes, differs) {
 		s.mu.Unlock()
-		err := s.saveRecord(s.legsCtx)
+		err := s.saveFilters()
 		s.mu.Lock()
 		for _, c := range changes {
 			if err != nil && differs(c) {

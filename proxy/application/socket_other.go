@@ -5,3 +5,5 @@ package application
 import "net"
 
 func setLowWater(net.Conn, int) {}
+
+func acknowledgeSegments(net.Conn) {}
