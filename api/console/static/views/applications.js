@@ -30,7 +30,7 @@ const columns = [
 
 /** @type {{name: string, kind?: string, cell: (f: Failure) => unknown}[]} */
 export const failureColumns = [
-  { name: 'What', cell: f => status(f.outcome === 'dropped' ? 'bad' : 'warn', `${number(f.count)} ${f.outcome}`) },
+  { name: 'What', kind: 'short', cell: f => status(f.outcome === 'dropped' ? 'bad' : 'warn', `${number(f.count)} ${f.outcome}`) },
   { name: 'Last', cell: f => time(f.last) },
   { name: 'Why', kind: 'text', cell: f => [h('p', sentence(f.detail)), f.remedy && h('p', { class: 'todo' }, 'Remedy: ' + f.remedy)] },
 ]
@@ -39,7 +39,7 @@ export const failuresTitle = 'Refused and dropped'
 
 /** @param {Page} page */
 export async function open(page) {
-  const list = h('div')
+  const list = h('div', { class: 'page' })
   page.element.append(head('Applications', { note: 'Backends that connect once for all clusters.' }), list)
   await page.every(3, async () => {
     const answer = await page.get('/v1/applications')
@@ -53,7 +53,7 @@ function showAllFailures(applications) {
   const most = 50
   const rows = applications.flatMap(a => (a.failures || []).map(f => ({ ...f, application: a })))
   rows.sort((a, b) => Date.parse(b.last) - Date.parse(a.last))
-  const who = { name: 'Client ID', cell: (/** @type {{application: Application}} */ row) => showLink(row.application) }
+  const who = { name: 'Client ID', kind: 'name', cell: (/** @type {{application: Application}} */ row) => showLink(row.application) }
   return rows.length > 0 && section(failuresTitle, table(failuresTitle, [who, ...failureColumns], rows.slice(0, most)),
     rows.length > most && h('p', { class: 'muted' }, `The latest ${most}. Each application's page has all of its own.`))
 }
