@@ -138,8 +138,20 @@ func (l *leg) isCopy(p *packet.Publish) bool {
 	}
 	return slices.ContainsFunc(m.earlier, func(place fsm.Leg) bool {
 		other := s.findLeg(place)
-		return other != nil && other != l && other.hasHeard(m.sent)
+		// Most brokers without MQTT 5 grant a $share filter and deliver nothing for it.
+		return other != nil && other != l && other.hasHeard(m.sent) && (other.link.shares || !s.hasFilter(p.Topic, isShared))
 	})
+}
+
+func isShared(f fsm.ApplicationFilter) bool {
+	_, shared := packet.CutShare(f.Filter)
+	return shared
+}
+
+// isMarked reports whether a message is one of several copies.
+func isMarked(p packet.Publish) bool {
+	_, marked := cutMark(&p)
+	return marked
 }
 
 // markedValue is the newest marked retained message that the application has got on a topic.

@@ -153,3 +153,24 @@ func TestOlderRetainedBroadcastNeverComesLast(t *testing.T) {
 		wantEqual(t, "older values", countArrivals(app, map[*peer]packet.Publish{w.west.link(): older}), 0)
 	})
 }
+
+func TestGroupDoesNotRelyOnABrokerWithoutSharedSubscriptions(t *testing.T) {
+	runWorld(t, func(t *testing.T, w *world) {
+		w.east.behave(behaviour{only311: true})
+		app := w.connect(0, 0)
+		app.subscribe("$share/g/all", 1)
+		_, west := broadcast(w, app, false)
+		wantEqual(t, "legs before west", countEarlier(west), 1)
+		wantEqual(t, "messages", countArrivals(app, map[*peer]packet.Publish{w.west.link(): west}), 1)
+	})
+}
+
+func TestCopiesAreNoSignOfAMovedDevice(t *testing.T) {
+	runWorld(t, func(t *testing.T, w *world) {
+		app := w.connect(0, 0, persistent)
+		p := packet.Publish{ID: 1, QoS: 1, Topic: []byte("devices/e/cmd")}
+		mark{sent: time.Now()}.addTo(&p)
+		countArrivals(app, map[*peer]packet.Publish{w.east.link(): p, w.west.link(): p})
+		wantEqual(t, "applications with another order", len(w.gateways[0].ListReordered()), 0)
+	})
+}

@@ -57,7 +57,7 @@ func (k *link) hasStalled() bool {
 // checkOrigin notices a topic of a device that comes from two legs, of which one is behind. The caller holds s.mu.
 func (l *leg) checkOrigin(p *packet.Publish) {
 	s, seen := l.session, &l.session.inbound.origins
-	if s.expiry == 0 || p.QoS == 0 || p.Retain {
+	if s.expiry == 0 || p.QoS == 0 || p.Retain || isMarked(*p) {
 		return
 	}
 	if !slices.ContainsFunc(s.legs, (*leg).isBehind) {
