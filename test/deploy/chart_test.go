@@ -115,6 +115,7 @@ func TestChartRefusesWrongValues(t *testing.T) {
 		"--set monitoring.job=east":                      "job",
 		"--set maxSessions=2000000,shutdown.closeRate=1": "raise shutdown.closeRate",
 		"--set listeners[0].name=a,listeners[0].port=443,listeners[1].name=b,listeners[1].port=443": "port 443",
+		"--set listeners[0].name=a,listeners[0].port=443,listeners[0].public=false":                 "public: false is only",
 		"--set listeners[0].name=mqtt --set listeners[0].port=8080":                                 "port",
 	} {
 		if _, out, err := render(t, ctx, option); err == nil || !strings.Contains(out, name) {
@@ -150,6 +151,46 @@ func TestChartMountsBackups(t *testing.T) {
 		claim := only(t, o.sets).Spec.Template.Spec.Volumes[0].PersistentVolumeClaim
 		if shared := claim != nil && claim.ClaimName == "shared"; shared != (volume == "backup") {
 			t.Errorf("%s: the claim is %+v", options, claim)
+		}
+	}
+}
+
+// TestChartKeepsApplicationsInside compares the ports of the Services for devices and for applications.
+func TestChartKeepsApplicationsInside(t *testing.T) {
+	const mqtt, apps = "{name: mqtt, port: 1883}", `{name: apps, port: 1884, config: {role: application, clusters: ["*"], users: [b]}`
+	for _, c := range []struct{ values, public, internal string }{
+		{"listeners: [" + mqtt + "]", "mqtt", ""},
+		{"listeners: [" + mqtt + ", " + apps + "}]", "mqtt", "apps"},
+		{"listeners: [" + mqtt + ", " + apps + ", public: true}]", "mqtt apps", "apps"},
+		{"listeners: [" + mqtt + ", " + apps + "}]\nservice: {type: NodePort}", "mqtt", "apps"},
+		{"listeners: [" + mqtt + ", " + apps + "}]\nservice: {type: ClusterIP}", "mqtt apps", "apps"},
+		{"listeners: [" + apps + "}]", "", "apps"},
+		{"listeners: [" + mqtt + ", {name: apps, port: 1884}]\n" +
+			`config: {listeners: [{name: a, address: ":1883"}, {name: b, address: ":1884", role: application}]}`, "mqtt", "apps"},
+	} {
+		values := filepath.Join(t.TempDir(), "values.yaml")
+		if err := os.WriteFile(values, []byte(c.values), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		dir, out, err := render(t, bounded(t), "--values", values)
+		if err != nil {
+			t.Fatalf("%s: %v\n%s", c.values, err, out)
+		}
+		services := loadObjectsOf(t, dir).services
+		for name, want := range map[string]string{"turnout": c.public, "turnout-apps": c.internal} {
+			var ports []string
+			s, exists := services[name]
+			if exists {
+				for _, p := range s.Spec.Ports {
+					ports = append(ports, p.Name)
+				}
+			}
+			if got := strings.Join(ports, " "); got != want || exists != (want != "") {
+				t.Errorf("%s: the Service %s has the ports %q, want %q", c.values, name, got, want)
+			}
+			if exists && name == "turnout-apps" && s.Spec.Type != "" {
+				t.Errorf("%s: the Service for applications has the type %s", c.values, s.Spec.Type)
+			}
 		}
 	}
 }

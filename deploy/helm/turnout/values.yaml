@@ -37,7 +37,7 @@ backup:
   # A PersistentVolumeClaim with ReadWriteMany that all gateways share. Empty: a directory on each gateway's data volume, which is lost with it.
   existingClaim: ""
 
-# Where devices connect. Each name is a port of the Service and of the pods. The gateway itself uses 7400, 7401 and 8080.
+# Where devices and applications connect. Each name is a port of a Service and of the pods. The gateway itself uses 7400, 7401 and 8080.
 listeners:
   - name: mqtt
     port: 1883
@@ -47,6 +47,11 @@ listeners:
       secretName: turnout-server # tls.crt and tls.key, as cert-manager writes them
       # clientCASecretName: devices-ca   # ca.crt: the authority of the devices' certificates
     # config: {proxy_protocol: require, trusted: [10.0.0.0/8]}   # any other key of docs/reference/configuration.md, "listeners"
+  # Backends reach an application listener through the Service <release>-apps, inside the cluster.
+  # - name: apps
+  #   port: 1884
+  #   config: {role: application, clusters: ["*"], users: [backend]}
+  #   public: false   # true puts it on the devices' load balancer too
 
 service:
   type: LoadBalancer # or NodePort or ClusterIP

@@ -121,6 +121,35 @@ must stay in their Services during an upgrade. */}}
 {{- mergeOverwrite $config (deepCopy .Values.config) | toYaml }}
 {{- end }}
 
+{{/* The names of the application listeners, as a JSON list. It reads turnout.yaml, because `config` may set a role too. */}}
+{{- define "turnout.applicationListeners" -}}
+{{- $ports := list }}
+{{- range (include "turnout.config" . | fromYaml).listeners }}
+{{- if eq (toString .role) "application" }}{{ $ports = append $ports (regexFind "[0-9]+$" (toString .address)) }}{{ end }}
+{{- end }}
+{{- $names := list }}
+{{- range .Values.listeners }}
+{{- if has (toString .port) $ports }}
+{{- $names = append $names .name }}
+{{- else if and (hasKey . "public") (not .public) }}
+{{- fail (printf "listener %s: public: false is only for a listener with config.role application" .name) }}
+{{- end }}
+{{- end }}
+{{- toJson $names }}
+{{- end }}
+
+{{/* The names of the listeners that stay off the devices' Service, as a JSON list. A ClusterIP is not public. */}}
+{{- define "turnout.internalListeners" -}}
+{{- $applications := include "turnout.applicationListeners" . | fromJsonArray }}
+{{- $names := list }}
+{{- range .Values.listeners }}
+{{- if and (has .name $applications) (not .public) (ne $.Values.service.type "ClusterIP") }}
+{{- $names = append $names .name }}
+{{- end }}
+{{- end }}
+{{- toJson $names }}
+{{- end }}
+
 {{/* Where the volume for backups is mounted: at backup.dir, also if `config` sets it. Empty without backups, and for a directory that has a volume. */}}
 {{- define "turnout.backupMount" -}}
 {{- $dir := dig "backup" "dir" "" (include "turnout.config" . | fromYaml) }}

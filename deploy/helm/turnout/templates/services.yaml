@@ -1,4 +1,6 @@
 {{- $name := include "turnout.name" . }}
+{{- $applications := include "turnout.applicationListeners" . | fromJsonArray }}
+{{- $internal := include "turnout.internalListeners" . | fromJsonArray }}
 # How the gateways find each other. A gateway is found before it is ready: it becomes ready by finding the others.
 apiVersion: v1
 kind: Service
@@ -16,6 +18,7 @@ spec:
     - {name: peer, port: 7400, targetPort: peer}
     - {name: gossip, port: 7401, targetPort: gossip}
     - {name: gossip-udp, port: 7401, targetPort: gossip-udp, protocol: UDP}
+{{- if lt (len $internal) (len .Values.listeners) }}
 ---
 # For devices. Only gateways that are ready get new ones; any gateway may take any device.
 apiVersion: v1
@@ -45,8 +48,34 @@ spec:
     {{- include "turnout.selector" . | nindent 4 }}
   ports:
     {{- range .Values.listeners }}
+    {{- if not (has .name $internal) }}
     - {name: {{ .name }}, port: {{ .port }}, targetPort: {{ .name }}}
     {{- end }}
+    {{- end }}
+{{- end }}
+{{- if $applications }}
+---
+# For applications, inside of the cluster.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-apps
+  labels:
+    {{- include "turnout.labels" . | nindent 4 }}
+    app.kubernetes.io/component: applications
+spec:
+  {{- with .Values.service.ipFamilyPolicy }}
+  ipFamilyPolicy: {{ . }}
+  {{- end }}
+  selector:
+    {{- include "turnout.selector" . | nindent 4 }}
+  ports:
+    {{- range .Values.listeners }}
+    {{- if has .name $applications }}
+    - {name: {{ .name }}, port: {{ .port }}, targetPort: {{ .name }}}
+    {{- end }}
+    {{- end }}
+{{- end }}
 ---
 # For operators and Prometheus, inside of the cluster. It needs a token all the same.
 apiVersion: v1
