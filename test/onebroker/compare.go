@@ -18,8 +18,11 @@ const (
 	Extra         Kind = "extra"
 	FalseWill     Kind = "false will"
 	Reordered     Kind = "reordered"
-	Repeated      Kind = "repeated" // only probes count: QoS 1 may repeat a message, but that must end
+	Repeated      Kind = "repeated" // a probe, or a message between backends in calm rounds. QoS 1 may repeat others
 	WrongRetained Kind = "wrong retained value"
+	WrongStatus   Kind = "wrong status"     // of a device, as a hub finds it retained
+	NoRetainFlag  Kind = "retain flag lost" // on the way to a bridge
+	SmallWindow   Kind = "small window"     // a collector had to flush before it got the rest of a flood
 	NoSession     Kind = "Session Present 0"
 	FalseSession  Kind = "Session Present 1"
 	NoReply       Kind = "reply not shown"
@@ -31,16 +34,19 @@ type Difference struct {
 	Kind           Kind
 	Client         string
 	Topic, Payload string   // of the message
-	Found          []string // for WrongRetained: what the client got
+	Found          []string // for WrongRetained and WrongStatus: what the client got
 	Round          int
 	Excuse         string // empty: there is none
 
-	connection *Connection // for NoSession and FalseWill
+	connection *Connection // for NoSession, FalseWill and WrongStatus
+	wanted     []string    // for WrongStatus: what the hub found at the plain broker
 }
+
+func (d Difference) isAboutValue() bool { return d.Kind == WrongRetained || d.Kind == WrongStatus }
 
 func (d Difference) String() string {
 	text := fmt.Sprintf("round %d: %s: %s", d.Round, d.Client, d.Kind)
-	if d.Kind == WrongRetained {
+	if d.isAboutValue() {
 		return fmt.Sprintf("%s on %s: %q", text, d.Topic, d.Found)
 	}
 	return strings.TrimSpace(text + " " + d.Payload)
@@ -64,14 +70,18 @@ func Compare(h *History, plain, turnout *Record, scope Scope) (all []Difference)
 		audiences[name] = append(audiences[name], c.ID)
 		all = append(all, checkSequence(c, turnout)...)
 		all = append(all, checkSessions(c.ID, turnout)...)
+		if c.Acks == InBatches {
+			all = append(all, compareBatches(c.ID, plain, turnout)...)
+		}
 	}
 	audiences[guest] = []string{guest}
 	for name, members := range audiences {
 		if !slices.ContainsFunc(members, func(id string) bool { return scope.Absent[id] }) {
-			all = append(all, compareArrivals(name, members, plain, turnout, scope)...)
+			all = append(all, compareArrivals(h, name, members, plain, turnout, scope)...)
 		}
 	}
 	all = append(all, compareFound(plain, turnout, scope.Round)...)
+	all = append(all, compareStatuses(h, plain, turnout, scope.Round)...)
 	for _, command := range turnout.Unanswered {
 		all = append(all, Difference{Kind: NoReply, Client: "operator", Payload: command, Round: turnout.Sent[command].Round})
 	}
@@ -109,8 +119,9 @@ func countArrivals(r *Record, clients []string) map[string]arrivals {
 	return counts
 }
 
-func compareArrivals(name string, members []string, plain, turnout *Record, scope Scope) (found []Difference) {
+func compareArrivals(h *History, name string, members []string, plain, turnout *Record, scope Scope) (found []Difference) {
 	wanted, arrived := countArrivals(plain, members), countArrivals(turnout, members)
+	isBridge := h.findClient(name).Bridge
 	for payload, sent := range turnout.Sent {
 		want, got, none := wanted[payload], arrived[payload], arrivals{}
 		d := Difference{Client: name, Topic: sent.Topic, Payload: payload, Round: sent.Round}
@@ -123,7 +134,9 @@ func compareArrivals(name string, members []string, plain, turnout *Record, scop
 			d.Kind = WrongRetained
 		case want == none && got.live > 0 && sent.Do != Retain, name == guest && got != none:
 			d.Kind = Extra
-		case sent.Probe && got.live > want.live:
+		case isBridge && sent.Do == Retain && want.live == 0 && got.live > 0:
+			d.Kind = NoRetainFlag
+		case got.live > want.live && (sent.Probe || isBetweenBackends(sent) && turnout.wasCalm(sent.Round, scope.Round, name, sent.From)):
 			d.Kind = Repeated
 		}
 		if d.Kind != "" {
@@ -131,6 +144,29 @@ func compareArrivals(name string, members []string, plain, turnout *Record, scop
 		}
 	}
 	return found
+}
+
+func isBetweenBackends(s *Sent) bool {
+	return s.Topic == requestTopic || s.Topic == answerTopic || s.Topic == unseenTopic
+}
+
+// compareBatches finds a flood that needed more flushes than at the plain broker, in a calm round.
+func compareBatches(client string, plain, turnout *Record) []Difference {
+	countFlushes := func(r *Record) (_ int, flood *Sent) {
+		flushes, seen := map[int]bool{}, map[string]bool{}
+		for _, m := range r.Received[client] {
+			if sent := r.Sent[m.Payload]; sent != nil && sent.Do == Flood && !seen[m.Payload] {
+				flushes[m.Batch], seen[m.Payload], flood = true, true, sent
+			}
+		}
+		return len(flushes), flood
+	}
+	want, _ := countFlushes(plain)
+	got, flood := countFlushes(turnout)
+	if got <= max(want, 1) || !turnout.wasCalm(flood.Round, flood.Round, client, flood.From) {
+		return nil
+	}
+	return []Difference{{Kind: SmallWindow, Client: client, Topic: flood.Topic, Round: flood.Round}}
 }
 
 // checkSequence finds messages that a later one of their stream has overtaken (MQTT 5, 4.6), outdated retained values,
@@ -177,6 +213,9 @@ func checkSessions(client string, r *Record) (found []Difference) {
 
 func compareFound(plain, turnout *Record, round int) (found []Difference) {
 	for client, got := range turnout.Found {
+		if client == hub {
+			continue
+		}
 		topics := maps.Clone(got)
 		maps.Copy(topics, plain.Found[client])
 		for topic := range topics {

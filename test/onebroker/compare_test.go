@@ -13,10 +13,7 @@ import (
 // at returns a time within a round. A round lasts a minute here.
 func at(round, second int) time.Time { return time.Unix(int64(60*round+second), 0) }
 
-const (
-	meter   = "meter-1"
-	billing = "billing"
-)
+const meter = "meter-1"
 
 var commands, config, up = deviceTopic(meter, "commands"), deviceTopic(meter, "config"), deviceTopic(meter, "up")
 
@@ -210,6 +207,11 @@ func TestManualHasTheExcusesAndGroups(t *testing.T) {
 	}
 	if _, section, _ := strings.Cut(string(text), "## Differences from one broker"); !strings.Contains(section, table+"\n") {
 		t.Errorf("the manual must have exactly this table:\n%s", table)
+	}
+	for _, role := range Roles {
+		if !strings.Contains(string(text), "| `"+string(role)+"` |") {
+			t.Errorf("the manual lacks the role %s", role)
+		}
 	}
 	for _, group := range Groups {
 		if !strings.Contains(string(text), "| `"+string(group)+"` |") {

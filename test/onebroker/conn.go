@@ -2,6 +2,7 @@ package onebroker
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -26,9 +28,15 @@ const (
 	packetPingresp    = 0xD0
 	packetDisconnect  = 0xE0
 
-	propertyMessageExpiry = 0x02
-	propertySessionExpiry = 0x11
+	propertyMessageExpiry  = 0x02
+	propertySessionExpiry  = 0x11
+	propertyReceiveMaximum = 0x21
+
+	bridgeBit = 0x80 // of the protocol level
 )
+
+// padding makes a payload large. It is no part of the record.
+const padding = "\x00"
 
 var errEnded = errors.New("the connection has ended")
 
@@ -37,6 +45,8 @@ type message struct {
 	qos               byte
 	retain, duplicate bool
 	expiry            uint32 // seconds; 0: never
+	id                uint16 // of one to publish; 0: the next one
+	batch             int    // of one that a collector took: the number of its flush on that connection
 }
 
 // login describes a connection.
@@ -45,24 +55,31 @@ type login struct {
 	version                 byte
 	expiry                  uint32   // of the session; 0 makes a clean start
 	will                    *message // QoS 1
+	bridge                  bool
 	ackDelay                time.Duration
+	acks                    Acks
+	filling                 *atomic.Bool                                     // for InBatches: the next flush waits
+	makeReply               func(message) (message, func(acknowledged bool)) // for AfterReply
 	onMessage               func(message)
 }
 
 // conn is one MQTT connection. Client libraries do not say whether they acknowledged a message or sent their DISCONNECT,
-// and the verdict depends on both. So a message counts as received exactly if conn writes its PUBACK.
+// and the verdict depends on both. So a message counts as received exactly if conn writes its PUBACK, or
+// means never to write it.
 type conn struct {
 	login
 	socket  net.Conn
 	present bool
 	done    chan struct{} // closed when the reader has ended
 
-	mu      sync.Mutex // guards writes and the rest; it is taken before the lock of a side
-	leaving bool
-	lastID  uint16
-	answers map[uint16]chan error
-	pings   []chan error
-	late    []func() // messages that wait for ackDelay, oldest first
+	mu       sync.Mutex // guards writes and the rest; it is taken before the lock of a side
+	leaving  bool
+	lastID   uint16
+	answers  map[uint16]chan error
+	pings    []chan error
+	late     []func() // messages that wait to be taken, oldest first
+	batch    int      // flushes so far
+	readings int      // among the late messages
 }
 
 func appendText(b []byte, s string) []byte {
@@ -112,8 +129,19 @@ func sendConnect(l login) (*conn, error) {
 	if l.will != nil {
 		flags |= 0x0C
 	}
-	b := append(appendText(nil, "MQTT"), l.version, flags, 0x0E, 0x10) // the keep alive is an hour
-	b = appendText(c.appendProperties(b, propertySessionExpiry, l.expiry), l.clientID)
+	if l.will != nil && l.will.retain {
+		flags |= 0x20
+	}
+	level, properties := l.version, c.appendProperties(nil, propertySessionExpiry, l.expiry)
+	if l.bridge {
+		level |= bridgeBit
+	}
+	if l.acks == AfterReply && l.version == 5 {
+		properties = append(properties, propertyReceiveMaximum, 0, replyWindow)
+		properties[0] += 3
+	}
+	b := append(appendText(nil, "MQTT"), level, flags, 0x0E, 0x10) // the keep alive is an hour
+	b = appendText(append(b, properties...), l.clientID)
 	if l.will != nil {
 		b = appendText(appendText(c.appendProperties(b, 0, 0), l.will.topic), l.will.payload)
 	}
@@ -176,25 +204,8 @@ func (c *conn) readPublish(first byte, body []byte) {
 	end := 2 + int(binary.BigEndian.Uint16(body))
 	m := message{topic: string(body[2:end]), qos: first >> 1 & 3, retain: first&1 != 0, duplicate: first&8 != 0}
 	id := body[end : end+2*int(min(m.qos, 1))]
-	m.payload = string(c.skipProperties(body[end+len(id):]))
-	take := func() {
-		if !c.leaving {
-			if c.onMessage(m); m.qos > 0 {
-				c.write(packetPuback, id)
-			}
-		}
-	}
-	if c.ackDelay == 0 {
-		take()
-		return
-	}
-	c.late = append(c.late, take)
-	time.AfterFunc(c.ackDelay, func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.late[0]()
-		c.late = c.late[1:]
-	})
+	m.payload = string(bytes.TrimRight(c.skipProperties(body[end+len(id):]), padding))
+	c.deliver(m, id)
 }
 
 func (c *conn) readAnswer(first byte, body []byte) {
@@ -225,13 +236,24 @@ func (c *conn) expectAnswer(b []byte, answer chan error) []byte {
 func (c *conn) publish(m message) <-chan error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return c.writePublish(m)
+}
+
+// writePublish is publish for a caller that holds c.mu.
+func (c *conn) writePublish(m message) <-chan error {
 	first, b, answer := packetPublish|m.qos<<1, appendText(nil, m.topic), make(chan error, 1)
 	if m.retain {
 		first |= 1
 	}
-	if m.qos > 0 {
+	if m.duplicate {
+		first |= 8
+	}
+	switch {
+	case m.id != 0:
+		b, c.answers[m.id] = binary.BigEndian.AppendUint16(b, m.id), answer
+	case m.qos > 0:
 		b = c.expectAnswer(b, answer)
-	} else {
+	default:
 		answer <- errors.New("QoS 0 has no acknowledgement")
 	}
 	c.write(first, append(c.appendProperties(b, propertyMessageExpiry, m.expiry), m.payload...))

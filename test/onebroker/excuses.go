@@ -125,10 +125,6 @@ func (e evidence) hasOutage(meets func(*Outage) bool) bool {
 	return slices.ContainsFunc(e.record.Outages, meets)
 }
 
-func (e evidence) hadFaultIn(round int) bool {
-	return e.hasOutage(func(o *Outage) bool { return o.Round == round && !o.AfterSteps })
-}
-
 // mayHaveWill reports whether a client gave a connection up, or lost it after a fault.
 func (e evidence) mayHaveWill(c *Connection) bool {
 	return c.Ending == GaveUp || c.Ending == Broken && e.hasOutage(func(o *Outage) bool {
@@ -152,8 +148,7 @@ func (e evidence) isUnacknowledged() bool {
 	case e.sent == nil || e.sent.Acknowledged || e.sent.Probe || e.sent.Do == Die || e.Kind == NoReply:
 		return false
 	case e.sent.Do == PublishQoS0:
-		round := e.sent.Round
-		return e.hadFaultIn(round) || e.record.wasInterrupted(e.Client, round) || e.record.wasInterrupted(e.sent.From, round)
+		return !e.record.wasCalm(e.sent.Round, e.sent.Round, e.Client, e.sent.From)
 	}
 	return !e.sent.Answered.IsZero()
 }
@@ -178,6 +173,9 @@ func (e evidence) sawBreak() bool {
 	if e.Kind == FalseWill {
 		return e.mayHaveWill(e.connection)
 	}
+	if e.Kind == WrongStatus {
+		return e.hasDoubtfulStatus(e.mayHaveWill)
+	}
 	if e.Kind != Lost || e.client.Session == Lasting {
 		return false
 	}
@@ -186,8 +184,11 @@ func (e evidence) sawBreak() bool {
 }
 
 func (e evidence) racedWithStop() bool {
-	c := e.connection
-	return e.Kind == FalseWill && c.Ending == Left && e.hasOutage(func(o *Outage) bool {
+	return e.Kind == FalseWill && e.leftDuringStop(e.connection) || e.Kind == WrongStatus && e.hasDoubtfulStatus(e.leftDuringStop)
+}
+
+func (e evidence) leftDuringStop(c *Connection) bool {
+	return c.Ending == Left && e.hasOutage(func(o *Outage) bool {
 		wasOnTheWay := o.Do == KillGateway && o.Who == c.Gateway || o.Held.Sessions != nil
 		return wasOnTheWay && c.Began.Before(o.Began.Add(time.Second)) && c.Ended.After(o.Began)
 	})
@@ -207,6 +208,8 @@ func (e evidence) wasHeldByEmptiedBroker() bool {
 			return false
 		case e.Kind == WrongRetained:
 			return e.wasRetainedThere(o)
+		case e.Kind == WrongStatus:
+			return e.hadStatusThere(o)
 		case !slices.Contains(o.Held.Sessions, e.Client):
 			return false
 		case e.Kind == NoSession:
@@ -287,9 +290,12 @@ func (e evidence) wasLeftBehind() bool {
 			brokers++
 		}
 	}
-	if e.Kind != WrongRetained || !e.history.BlindChannel || brokers < 2 ||
+	if !e.isAboutValue() || !e.history.BlindChannel || brokers < 2 ||
 		!e.hasWarning(func(*Warning) bool { return true }, "channel_fails", "channel_untested") {
 		return false
+	}
+	if e.Kind == WrongStatus {
+		return len(e.wanted) == 1 && slices.Contains(e.Found, e.wanted[0])
 	}
 	for payload, s := range e.record.listWrites(e.Topic) {
 		isCurrent := !e.record.isReplaced(s, func(later *Sent) bool { return later.Acknowledged })
@@ -305,5 +311,5 @@ func (e evidence) hasOrderAlarm() bool {
 		return strings.HasPrefix(alarm, "application_order") && strings.Contains(alarm, `"`+e.Client+`"`)
 	}
 	return e.Kind == Reordered && e.client.Application && slices.ContainsFunc(e.record.Alarms, namesIt) &&
-		slices.ContainsFunc(e.record.Connections[e.sent.From], func(c *Connection) bool { return c.Began.After(e.sent.At) })
+		slices.ContainsFunc(e.record.Connections[findOwner(e.Topic)], func(c *Connection) bool { return c.Began.After(e.sent.At) })
 }

@@ -91,10 +91,10 @@ func (e evidence) resumedAtOldBroker(c *Connection, w *Warning) bool {
 // wasLeftAtBroker covers a device whose session, retained values or connection a step leaves behind.
 func (e evidence) wasLeftAtBroker() bool {
 	device := e.Client
-	if e.Kind == WrongRetained || e.client.Application || e.Client == pool {
+	if e.isAboutValue() || e.client.Application || e.Client == pool {
 		device = findOwner(e.Topic)
 	}
-	toDevice := device == e.Client || e.Kind == WrongRetained
+	toDevice := device == e.Client || e.isAboutValue()
 	leftBehind := func(w *Warning) bool {
 		after := w.Shown
 		if w.Kind != "sessions_left" && w.Kind != "sessions_unrecorded" { // it may be at its new broker already
@@ -118,7 +118,7 @@ func (e evidence) wasLeftAtBroker() bool {
 		return e.wasAtItsBroker(w, device) && e.countsDevice(w, device)
 	}
 	return toDevice && e.hasWarning(leftBehind, sessionKinds...) ||
-		e.Kind == WrongRetained && e.hasWarning(leftBehind, "retained_waiting", "retained_left") ||
+		e.isAboutValue() && e.hasWarning(leftBehind, "retained_waiting", "retained_left") ||
 		e.hasWarning(stranded, "devices_stranded", "devices_connected", "gateways_silent") ||
 		e.hadUnknownSubscriptions()
 }
@@ -132,6 +132,8 @@ func (e evidence) cameBefore(back *Connection, w *Warning) bool {
 		return e.connection.Began.After(w.Shown) && (back == nil || !e.connection.Began.After(back.Began))
 	case e.Kind == Lost, e.Kind == Reordered, e.Kind == WrongRetained && e.sent != nil:
 		return isEarly(e.sent)
+	case e.Kind == WrongStatus: // it announces itself when it returns
+		return back == nil
 	case e.Kind != WrongRetained:
 		return false
 	}

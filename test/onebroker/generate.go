@@ -9,20 +9,18 @@ import (
 // Group names steps that Turnout does not yet handle like one broker. Histories have them only on request.
 type Group string
 
-// The groups. docs/reference/one-broker.md lists their steps.
-const (
-	Backends     Group = "backends"
-	SharedTopics Group = "shared-topics"
-)
+// SharedTopics is a group. docs/reference/one-broker.md lists its steps.
+const SharedTopics Group = "shared-topics"
 
 // Groups are all groups.
-var Groups = []Group{Backends, SharedTopics}
+var Groups = []Group{SharedTopics}
 
 // Profile says which histories the seeds stand for.
 type Profile struct {
 	Rounds int
 	Groups []Group
-	EMQX   bool // each cluster has one node, which loses its state when it stops
+	Roles  []Role // every history gets these, if it has a place for them; nil: each seed draws its own
+	EMQX   bool   // each cluster has one node, which loses its state when it stops
 }
 
 const deviceCount = 8
@@ -37,6 +35,7 @@ func Generate(seed uint64, p Profile) History {
 	for range p.Rounds {
 		g.Rounds = append(g.Rounds, g.planRound())
 	}
+	addRoles(&g.History, seed, p)
 	return g.History
 }
 
@@ -116,15 +115,12 @@ func (g *generator) addApplications() {
 			Filters: filters, AcksLate: g.chance(3),
 		}
 	}
-	billing := newApplication("billing", deviceTopic("+", "up"), deviceTopic("+", "will"), deviceTopic("+", "state"))
-	if g.chance(3) && (billing.Version == 5 || g.wants(Backends)) {
-		billing.Filters = append(billing.Filters, deviceTopic("+", "up/#"))
+	first := newApplication(billing, deviceTopic("+", "up"), deviceTopic("+", "will"), deviceTopic("+", "state"))
+	if g.chance(3) && first.Version == 5 { // with MQTT 3.1.1, that is the role Overlap
+		first.Filters = append(first.Filters, deviceTopic("+", "up/#"))
 	}
-	if g.wants(Backends) {
-		billing.Filters = append(billing.Filters, serviceTopic)
-	}
-	billing.Narrow = g.narrow
-	g.Clients = []Client{{ID: sender, Application: true, Version: 5}, billing}
+	first.Narrow = g.narrow
+	g.Clients = []Client{{ID: sender, Application: true, Version: 5}, first}
 	if shared := "$share/" + pool + "/" + deviceTopic("+", "up"); g.plans(Dismiss) || g.mayShare && g.chance(2) {
 		g.Clients = append(g.Clients, newApplication("worker-1", shared), newApplication(lastWorker, shared))
 	}
@@ -194,9 +190,6 @@ func (g *generator) planRound() []Step {
 	}
 	if g.hasGroup {
 		steps = append(steps, Step{Do: Publish, Who: sender, What: groupTopic})
-	}
-	if g.wants(Backends) {
-		steps = append(steps, Step{Do: Publish, Who: sender, What: serviceTopic})
 	}
 	return steps
 }

@@ -22,6 +22,7 @@ type History struct {
 	LateCarrying bool     `json:"late_carrying,omitempty"` // the devices connect before carrying is turned on
 	Stated       bool     `json:"stated,omitempty"`        // the operator then states their subscriptions
 	Uncarried    string   `json:"uncarried,omitempty"`     // a cluster that does not carry sessions
+	Roles        []Role   `json:"roles,omitempty"`         // for the reader; the clients and steps have them already
 	Clients      []Client `json:"clients"`
 	Rounds       [][]Step `json:"rounds"`
 }
@@ -37,7 +38,22 @@ type Client struct {
 	Filters     []string `json:"filters,omitempty"`
 	AcksLate    bool     `json:"acks_late,omitempty"` // it takes and acknowledges each message after ackDelay
 	Impatient   bool     `json:"impatient,omitempty"` // it waits only shortTimeout for the first CONNACK after its sleep
+	Acks        Acks     `json:"acks,omitempty"`
+	Resends     bool     `json:"resends,omitempty"`   // it repeats unacknowledged messages on its next connection
+	Bridge      bool     `json:"bridge,omitempty"`    // it sets bit 0x80 of the protocol level, as a Mosquitto bridge does
+	Announces   bool     `json:"announces,omitempty"` // it retains its status at each connect, and its will replaces that
 }
+
+// Acks says when an application acknowledges a message.
+type Acks string
+
+// The habits of real applications.
+const (
+	AtOnce     Acks = ""
+	InBatches  Acks = "in batches" // all open messages, at each flush
+	AllButOne  Acks = "all but one"
+	AfterReply Acks = "after reply" // when its own reply has a PUBACK
+)
 
 // Lifetime says how long a session outlives its connection.
 type Lifetime string
@@ -73,6 +89,7 @@ const (
 	Publish         Action = "publish" // a few numbered messages with QoS 1
 	PublishQoS0     Action = "publish with QoS 0"
 	PublishExpiring Action = "publish expiring" // one message, which expires while its device sleeps
+	Flood           Action = "flood"            // hundreds of numbered messages with QoS 1, at once
 	Retain          Action = "retain"
 	Delete          Action = "delete" // a retained message
 )
@@ -123,7 +140,7 @@ const (
 
 var (
 	connectionSteps = []Action{Wake, Sleep, Die, Nap, GiveUp, Ask}
-	publishSteps    = []Action{Publish, PublishQoS0, PublishExpiring, Retain, Delete}
+	publishSteps    = []Action{Publish, PublishQoS0, PublishExpiring, Flood, Retain, Delete}
 	removals        = []Action{Remove, Prune, Retire, Evacuate, Restore} // they can take a broker out of the tables
 	operatorSteps   = append([]Action{
 		Move, Revert, Assign, Rule, Apply, Drain, AddNode, Rebalance,
@@ -154,10 +171,21 @@ const (
 	pool       = "pool"    // the $share group
 	inspector  = "inspector"
 	lastWorker = "worker-2"
+	billing    = "billing"
+	shop       = "shop" // it sends requests to the service
+	hub        = "hub"  // like the inspector, for the status of devices
 
 	groupTopic     = "groups/all"
 	broadcastTopic = "groups/time"
-	serviceTopic   = "services/jobs"
+	requestTopic   = "services/requests"
+	answerTopic    = "services/answers"
+	unseenTopic    = "devices/meter-99/commands" // that device never connects
+
+	// The last levels of a device's topics. Each flood has its own.
+	readingsLeaf = "readings"
+	eventsLeaf   = "events"
+	imagesLeaf   = "images"
+	statusLeaf   = "status"
 )
 
 func findCluster(node string) string {
@@ -167,6 +195,8 @@ func findCluster(node string) string {
 func findOtherCluster(cluster string) string { return clusters[1-slices.Index(clusters, cluster)] }
 
 func deviceTopic(device, leaf string) string { return "devices/" + device + "/" + leaf }
+
+func hasLeaf(topic, leaf string) bool { return topic == deviceTopic(findOwner(topic), leaf) }
 
 // serialTopic belongs to one device, but lacks its key.
 func serialTopic(device string) string { return "serials/sn" + strings.TrimPrefix(device, "meter-") }
@@ -186,7 +216,7 @@ func (c *Client) isInPool() bool {
 	return slices.ContainsFunc(c.Filters, func(f string) bool { return strings.HasPrefix(f, "$share/") })
 }
 
-// findClient returns the zero value for the pool and the inspector.
+// findClient returns the zero value for the pool, the inspector and the hub.
 func (h *History) findClient(id string) Client {
 	if i := slices.IndexFunc(h.Clients, func(c Client) bool { return c.ID == id }); i >= 0 {
 		return h.Clients[i]
@@ -196,6 +226,10 @@ func (h *History) findClient(id string) Client {
 
 func (h *History) has(actions ...Action) bool {
 	return len(selectSteps(slices.Concat(h.Rounds...), actions...)) > 0
+}
+
+func (h *History) hasHub() bool {
+	return slices.ContainsFunc(h.Clients, func(c Client) bool { return c.Announces })
 }
 
 func selectSteps(steps []Step, actions ...Action) []Step {

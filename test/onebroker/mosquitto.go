@@ -60,7 +60,8 @@ func (f *fleet) newMosquitto(ctx context.Context, node string) (broker, error) {
 		return nil, fmt.Errorf("hash passwords: %w: %s", err, out)
 	}
 	window := 20
-	if f.history.Broadcast { // in a resumed session, Mosquitto 2.0.11 lets a new message overtake those beyond its window
+	// In a resumed session, Mosquitto 2.0.11 lets a new message overtake those beyond its window.
+	if f.history.Broadcast || f.history.has(Flood) {
 		window = 5000
 	}
 	return &mosquitto{options: harness.MosquittoWithOptions{

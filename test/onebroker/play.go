@@ -68,7 +68,9 @@ func Play(ctx context.Context, h History, o Options) ([]Difference, error) {
 			}
 		}
 		s.waiters.Wait()
-		if text, _ := json.MarshalIndent(s.record, "", " "); o.Verbose {
+		if o.Verbose {
+			var text []byte
+			s.note(func(r *Record, _ int) { text, _ = json.MarshalIndent(r, "", " ") })
 			err = errors.Join(err, os.WriteFile(filepath.Join(o.Dir, name+".json"), text, 0o600))
 		}
 	}
@@ -181,10 +183,13 @@ func (g *game) playEnding(ctx context.Context) error {
 func (g *game) probe(ctx context.Context) error {
 	var steps []Step
 	for _, c := range g.Clients {
-		for _, topic := range []string{deviceTopic(c.ID, "commands"), groupTopic, serviceTopic} {
+		for _, topic := range []string{deviceTopic(c.ID, "commands"), groupTopic} {
 			if step := (Step{Do: Publish, Who: sender, What: topic}); slices.Contains(c.Filters, topic) && !slices.Contains(steps, step) {
 				steps = append(steps, step)
 			}
+		}
+		if c.ID == shop {
+			steps = append(steps, Step{Do: Publish, Who: shop, What: requestTopic})
 		}
 		if !c.Application {
 			steps = append(steps, Step{Do: Publish, Who: c.ID, What: deviceTopic(c.ID, "up")})
@@ -257,7 +262,7 @@ func (g *game) settle(ctx context.Context, naps []Step) error {
 
 // compareRetained lets a new application, and at the end each device, look for retained values.
 func (g *game) compareRetained(ctx context.Context, ending bool) error {
-	if !g.has(Retain) {
+	if !g.has(Retain) && !g.hasHub() {
 		return nil
 	}
 	scope := Scope{Before: time.Now().Add(-time.Second), Absent: map[string]bool{}}
@@ -275,7 +280,12 @@ func (g *game) compareRetained(ctx context.Context, ending bool) error {
 	err := g.retry(ctx, func() error {
 		var tasks []func() error
 		for _, s := range []*side{g.plain, g.turnout} {
-			tasks = append(tasks, func() error { return s.inspect(ctx) })
+			tasks = append(tasks, func() error {
+				return s.inspect(ctx, inspector, deviceTopic("+", "config"), deviceTopic("+", "state"))
+			})
+			if g.hasHub() {
+				tasks = append(tasks, func() error { return s.inspect(ctx, hub, deviceTopic("+", statusLeaf)) })
+			}
 			for _, p := range s.clients {
 				if ending && !p.Application {
 					tasks = append(tasks, func() error { return p.resubscribe(ctx) })
@@ -310,7 +320,7 @@ func (g *game) retry(ctx context.Context, compare func() error) error {
 
 // findGrace is short for differences that cannot pass, because they only wait for an alarm.
 func (g *game) findGrace() time.Duration {
-	mayPass := func(d Difference) bool { return d.Kind == Lost || d.Kind == WrongRetained || d.Kind == Extra }
+	mayPass := func(d Difference) bool { return d.Kind == Lost || d.isAboutValue() || d.Kind == Extra }
 	if faults := ListUnexcused(g.differences); len(faults) > 0 && !slices.ContainsFunc(faults, mayPass) {
 		return g.grace / 4
 	}

@@ -24,8 +24,8 @@ import (
 )
 
 // gateSeeds are fixed, so that a failure of the gate comes from a change and not from chance. They are short, and
-// have every step of the operator, naps, a broadcast, retained values, and faults of gateways and brokers.
-const gateSeeds = "20,43,48,70,93,96,125,133,169,195,196"
+// have every step of the operator, every role, naps, a broadcast, retained values, and faults of gateways and brokers.
+const gateSeeds = "20,31,43,48,70,93,96,125,133,169,195,196"
 
 var (
 	program    = flag.String("program", "../../bin/turnout", "the build that is judged")
@@ -34,6 +34,7 @@ var (
 	atOnce     = flag.Int("at-once", 12, "plays that run side by side")
 	rounds     = flag.Int("rounds", 6, "rounds of a history")
 	groups     = flag.String("groups", "", "further groups of steps, separated by commas")
+	roles      = flag.String("roles", "", "the kinds of backends of every history, separated by commas, or none; by default each seed draws them")
 	grace      = flag.Duration("grace", 40*time.Second, "how long Turnout may take to catch up with the plain broker")
 	ignore     = flag.String("ignore", "", "kinds of differences that do not count, separated by commas")
 	shrink     = flag.Int("shrink", 0, "plays to spend on shortening a failing history")
@@ -131,7 +132,13 @@ func TestGateSeedsHaveEveryChange(t *testing.T) {
 		seed, _ := strconv.ParseUint(text, 10, 64)
 		h := Generate(seed, Profile{Rounds: 6})
 		all.Rounds, all.Clients = append(all.Rounds, h.Rounds...), append(all.Clients, h.Clients...)
-		all.Uncarried += h.Uncarried
+		all.Uncarried, all.Roles = all.Uncarried+h.Uncarried, append(all.Roles, h.Roles...)
+		t.Logf("seed %d has the roles %v", seed, h.Roles)
+	}
+	for _, role := range Roles {
+		if !slices.Contains(all.Roles, role) && !slices.Contains(failingRoles, role) {
+			t.Errorf("no seed of the gate has the role %q", role)
+		}
 	}
 	for _, do := range operatorSteps {
 		if !all.has(do) {
@@ -167,6 +174,11 @@ func listHistories(t *testing.T, yield func(name string, h History) bool) {
 	for _, name := range splitList(*groups) {
 		if profile.Groups = append(profile.Groups, Group(name)); !slices.Contains(Groups, Group(name)) {
 			t.Fatalf("-groups: %q is not one of %q", name, Groups)
+		}
+	}
+	for _, name := range splitList(*roles) {
+		if profile.Roles = append(profile.Roles, Role(name)); name != "none" && !slices.Contains(Roles, Role(name)) {
+			t.Fatalf("-roles: %q is not one of %q", name, Roles)
 		}
 	}
 	end, ranges := time.Now().Add(*duration), splitList(*seeds)

@@ -33,6 +33,8 @@ type player struct {
 
 	conn      atomic.Pointer[conn] // nil while it has none that is subscribed
 	replied   atomic.Int32         // replies that were acknowledged
+	filling   atomic.Bool          // a flood is on its way to this collector
+	outbox    outbox               // if it resends
 	stop      func()               // ends the reconnects, and waits; nil while it sleeps
 	dismissed bool                 // the operator has removed it, so it never connects again
 
@@ -66,6 +68,7 @@ func (p *player) listFilters() []string {
 func (p *player) beginAttempt(again bool) login {
 	l := login{clientID: p.ID, user: "application", version: p.Version, onMessage: p.takeMessage}
 	l.expiry = map[Lifetime]uint32{Lasting: 3600, Expiring: briefSeconds}[p.Session]
+	l.bridge, l.acks, l.filling, l.makeReply = p.Bridge, p.Acks, &p.filling, p.makeReply
 	if p.AcksLate {
 		l.ackDelay = ackDelay
 	}
@@ -78,6 +81,9 @@ func (p *player) beginAttempt(again bool) login {
 	})
 	if !p.Application {
 		l.user, l.will = "device", &message{topic: deviceTopic(p.ID, "will"), payload: c.Will}
+	}
+	if p.Announces {
+		l.will = &message{topic: deviceTopic(p.ID, statusLeaf), payload: offline, retain: true}
 	}
 	p.attempt, p.expired = c, false
 	return l
@@ -99,7 +105,7 @@ func (p *player) endAttempt(ending Ending) {
 
 func (p *player) takeMessage(m message) {
 	p.side.noteMessage(p.ID, m)
-	if isCommand(m.payload) {
+	if !p.Application && isCommand(m.payload) {
 		p.side.waiters.Go(func() { p.reply(m.payload) })
 	}
 }
@@ -137,6 +143,7 @@ func (p *player) stayConnected(ctx, life context.Context) {
 	for again := false; life.Err() == nil; again = true {
 		c, err := p.connect(ctx, again)
 		if err == nil {
+			p.outbox.resend(ctx, c)
 			p.conn.Store(c)
 			if err = p.watch(life, c); life.Err() != nil {
 				return
@@ -196,6 +203,13 @@ func (p *player) connect(ctx context.Context, again bool) (*conn, error) {
 		}
 	}
 	p.subscribed = true
+	if p.Announces {
+		status := message{topic: deviceTopic(p.ID, statusLeaf), payload: online, qos: 1, retain: true}
+		if err := c.await(ctx, c.publish(status), p.findTimeout()); err != nil {
+			c.kill()
+			return nil, err
+		}
+	}
 	p.side.note(func(*Record, int) { p.attempt.Ready = time.Now() })
 	return c, nil
 }

@@ -86,7 +86,7 @@ func (g *generator) planPresence(do Action) map[string]bool {
 			}
 		}
 	case (do == AddNode || do == Drain) && !g.chance(4):
-		awake["billing"] = false
+		awake[billing] = false
 	case do == Dismiss:
 		awake[lastWorker] = g.chance(2)
 	case slices.Contains(removals, do) && (g.chance(4) || g.Heeds && g.chance(2)):

@@ -49,6 +49,7 @@ type Received struct {
 	Round               int
 	At                  time.Time
 	Retained, Duplicate bool // its flags
+	Batch               int  // the collector's flush that took it
 }
 
 // Ending says how a connection ended for its client.
@@ -139,6 +140,20 @@ func (r *Record) isReplaced(old *Sent, meets func(later *Sent) bool) bool {
 		}
 	}
 	return false
+}
+
+// wasCalm reports whether some rounds had no fault, and some clients kept their connections in them.
+func (r *Record) wasCalm(first, last int, clients ...string) bool {
+	for round := first; round <= last; round++ {
+		if r.hadFaultIn(round) || slices.ContainsFunc(clients, func(id string) bool { return r.wasInterrupted(id, round) }) {
+			return false
+		}
+	}
+	return true
+}
+
+func (r *Record) hadFaultIn(round int) bool {
+	return slices.ContainsFunc(r.Outages, func(o *Outage) bool { return o.Round == round && !o.AfterSteps })
 }
 
 // wasInterrupted reports whether a client lost a connection in a round, or had to connect again.

@@ -10,9 +10,9 @@ import (
 const listingTime = 300 * time.Millisecond
 
 // inspect notes the retained values that a new application finds. If it fails, the previous result stays.
-func (s *side) inspect(ctx context.Context) error {
+func (s *side) inspect(ctx context.Context, id string, filters ...string) error {
 	var got []Received
-	l := login{clientID: inspector, user: "application", version: 5, onMessage: func(m message) {
+	l := login{clientID: id, user: "application", version: 5, onMessage: func(m message) {
 		s.note(func(*Record, int) {
 			got = append(got, Received{Topic: m.topic, Payload: m.payload, Retained: m.retain})
 		})
@@ -25,9 +25,9 @@ func (s *side) inspect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = s.listRetained(ctx, c, deviceTopic("+", "config"), deviceTopic("+", "state"))
+	err = s.listRetained(ctx, c, filters...)
 	if _ = c.disconnect(ctx, applicationTimeout); err == nil {
-		s.note(func(r *Record, _ int) { r.Found[inspector] = groupRetained(got) })
+		s.note(func(r *Record, _ int) { r.Found[id] = groupRetained(got) })
 	}
 	return err
 }

@@ -57,7 +57,7 @@ func (s *side) note(change func(r *Record, round int)) {
 func (s *side) noteMessage(client string, m message) {
 	if m.payload != "" { // new subscriptions show deletions
 		s.note(func(r *Record, round int) {
-			r.Received[client] = append(r.Received[client], Received{m.topic, m.payload, round, time.Now(), m.retain, m.duplicate})
+			r.Received[client] = append(r.Received[client], Received{m.topic, m.payload, round, time.Now(), m.retain, m.duplicate, m.batch})
 		})
 	}
 }
@@ -78,6 +78,8 @@ func (s *side) playStep(ctx context.Context, step Step) error {
 	case step.Do == Ask && !p.isAwake():
 		<-s.publish(ctx, s.clients[sender], Step{Do: Ask, Who: sender, What: deviceTopic(p.ID, "commands")})
 		return p.wake(ctx)
+	case step.Do == Flood && p.isAwake():
+		return s.flood(ctx, p, step)
 	case step.What != "" && p.isAwake():
 		return s.playPublish(ctx, p, step)
 	}
@@ -113,6 +115,9 @@ func (s *side) playPublish(ctx context.Context, p *player, step Step) error {
 func (s *side) noteSent(step Step) (payload string, sent *Sent) {
 	kind := map[Action]string{Publish: "", Retain: "", Delete: "", PublishQoS0: " qos0", PublishExpiring: " expiring", Ask: " ask", Die: " death"}
 	stream := step.Who + ">" + step.What + kind[step.Do]
+	if step.Do == Delete && hasLeaf(step.What, "state") { // the writes of a topic have one order, whoever deletes it
+		stream = findOwner(step.What) + ">" + step.What
+	}
 	s.note(func(r *Record, round int) {
 		s.numbers[stream]++
 		sent = &Sent{Do: step.Do, From: step.Who, Topic: step.What, Stream: stream, Number: s.numbers[stream], Round: round, At: time.Now()}
@@ -137,6 +142,12 @@ func (s *side) publish(ctx context.Context, p *player, step Step) <-chan struct{
 		m.qos = 0
 	case PublishExpiring:
 		m.expiry = briefSeconds
+	}
+	if hasLeaf(m.topic, imagesLeaf) {
+		m.payload += strings.Repeat(padding, imageSize)
+	}
+	if p.Resends {
+		return s.publishUntilAcknowledged(ctx, p, m, sent)
 	}
 	answered, c := make(chan struct{}), p.conn.Load()
 	if c == nil {
