@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// listingTime is how long a client collects retained messages from Turnout, whose brokers answer one by one.
-const listingTime = 300 * time.Millisecond
+// listingTime is how long a client collects retained messages from Turnout, whose brokers answer one by one. The
+// values of a device's former broker come 0.3 s after the others.
+const listingTime = 800 * time.Millisecond
 
 // inspect notes the retained values that a new application finds. If it fails, the previous result stays.
 func (s *side) inspect(ctx context.Context, id string, filters ...string) error {
