@@ -230,3 +230,20 @@ func TestSystemValuesOfBrokersStayApart(t *testing.T) {
 		}
 	})
 }
+
+// The message went to both brokers before the device had a record.
+func TestCopiesOfOneValueComeOnceForEachSubscription(t *testing.T) {
+	runWorld(t, func(t *testing.T, w *world) {
+		app := w.connect(0, 0)
+		value := packet.Publish{Topic: []byte(stateOfE), Payload: []byte("v"), Retain: true}
+		mark{sent: time.Now()}.addTo(&value)
+		for range 2 {
+			app.subscribe("devices/#", 1)
+			w.west.link().send(&value)
+			pass(0)
+			w.east.link().send(&value)
+			wantEqual(t, "properties", len(app.expectMessage("v").Properties), 0)
+			app.expectSilence()
+		}
+	})
+}

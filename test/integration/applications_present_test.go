@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/test/harness"
 )
 
@@ -31,11 +32,21 @@ func (w *world) awaitLast(d *harness.Device, topic, payload string) {
 // TestPresentValueAfterAFallback freezes the home of a device that reports its state as Tasmota does.
 func TestPresentValueAfterAFallback(t *testing.T) {
 	t.Parallel()
-	for _, carry := range []string{"false", "true"} {
-		t.Run("carry-sessions="+carry, func(t *testing.T) {
+	for _, carry := range []bool{false, true} {
+		t.Run(fmt.Sprint("carry-sessions=", carry), func(t *testing.T) {
 			const state, marker = "devices/west-1/LWT", "devices/west-1/marker"
 			w := newWorld(t)
-			w.turnout("cluster", "set", "west", "--return-home=false", "--carry-sessions="+carry, "--wait", "all")
+			spec := client.ClusterSpec{
+				Driver: "static", Addresses: map[string]string{}, Channel: &client.ChannelSpec{Kind: "mqtt"},
+				ReturnHome: new(false), CarrySessions: carry,
+			}
+			for _, b := range w.brokers["west"] {
+				spec.Addresses[b.name] = b.server.Address()
+			}
+			w.insist("cluster west", func() error {
+				_, err := w.admin.PutCluster(w.ctx, "west", spec, client.WriteOptions{WaitAll: true})
+				return err
+			})
 			w.pinToNamesake("west-1")
 			hub := w.connectApplication("hub", 5, 0, "devices/#")
 			w.awaitLegs("hub", 4)
@@ -64,12 +75,12 @@ func TestPresentValueAfterAFallback(t *testing.T) {
 
 			second.Kill()
 			w.awaitLast(hub, state, "Offline")
-			if carry == "false" { // with a copy, this would be the latest change
+			if !carry { // with a copy, this would be the latest change
 				publishRetained(t, direct, state, "Online") // as after a crash, which publishes no will
 			}
 			later := w.connectApplication("later", 4, 1, "devices/#")
 			w.awaitLast(later, state, "Offline")
-			if carry == "false" {
+			if !carry {
 				w.awaitLast(later, marker, "behind the will") // the only copy
 			}
 			if got := listPayloads(later, state); slices.ContainsFunc(got, func(p string) bool { return p != "Offline" }) {
