@@ -75,7 +75,7 @@ func (s *source) beginSweep() {
 	case s.eraser.ready:
 		connect := t.connect
 		connect.Version, connect.Properties, connect.Bridge = mqtt.V5, nil, false
-		s.eraser.send(mqtt.AppendPing(mqtt.AppendReplay(nil, mqtt.WithLargestWindow(connect), math.MaxUint32)))
+		s.eraser.send(mqtt.AppendReplay(nil, mqtt.WithLargestWindow(connect), math.MaxUint32))
 		s.enter(deleting)
 	}
 }
@@ -88,7 +88,9 @@ func (s *source) takeSweep(p piece) {
 		if s.sweep.accepted = err == nil && connack.Success(); !s.sweep.accepted {
 			s.swept = err == nil && !connack.CannotServe() // it may deny MQTT 5 to this login, so do without
 			s.fail(fsm.CarryInterrupted)
+			return
 		}
+		s.eraser.send(mqtt.AppendPing(nil)) // VerneMQ does not answer one that arrives together with the CONNECT
 	case p.kind == mqtt.PUBLISH:
 		// The first connection has seen what is resent. Under group traffic, new messages may have waited for its window.
 		head, _ := mqtt.ParsePublishHead(p.data)

@@ -18,14 +18,17 @@ func (w *world) acceptSweep(messages ...[]byte) *peer {
 	w.check(err)
 	p := &peer{w: w, name: "west", conn: conn, packets: make(chan []byte, 8)}
 	w.Cleanup(p.close)
-	p.frozen.Store(true)
-	go p.readPackets()
-	c, err := mqtt.ParseConnect(p.next(), true)
+	_ = conn.SetReadDeadline(time.Now().Add(patience))
+	first := make([]byte, 1024)
+	n, err := conn.Read(first) // like VerneMQ, it overlooks what comes together with the CONNECT
+	w.check(err)
+	c, err := mqtt.ParseConnect(first[:min(n, 2+int(first[1]))], true)
 	if err != nil || c.Version != mqtt.V5 || c.CleanStart || c.HasWill || c.SessionExpiry != math.MaxUint32 ||
 		!bytes.Contains(c.Properties, largestWindow) || string(c.Password) != "secret" {
 		w.Fatalf("the sweep begins with %v, %v", c, err)
 	}
-	p.send([]byte{0x20, 3, 1, 0, 0}, bytes.Join(messages, nil), pingresp)
+	p.send([]byte{0x20, 3, 1, 0, 0}, bytes.Join(messages, nil))
+	go p.readPackets()
 	return p
 }
 
