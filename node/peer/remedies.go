@@ -39,8 +39,8 @@ var remedies = map[string]string{
 	AlarmApplicationReach: "Add the cluster to the clusters of the application's listener, or bring the devices back.",
 	AlarmRemovedNode:      "Stop the removed broker, or close the devices' sessions with turnout session close; they then reconnect.",
 
-	AlarmApplicationRefused: "Change the setting that the alarm names, or the application; turnout application list has all refusals.",
-	AlarmApplicationDropped: "Change the setting that the alarm names, then send the messages again; turnout application list has all drops.",
+	AlarmApplicationRefused: "Apply the remedy that the alarm names, or change the application; turnout application list has all refusals.",
+	AlarmApplicationDropped: "Apply the remedy that the alarm names, then send the messages again; turnout application list has all drops.",
 
 	AlarmRegistry: "Check that the registry runs, and that this gateway has registry.secret_file and may reach its address.",
 

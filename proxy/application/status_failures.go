@@ -27,9 +27,9 @@ var remedies = map[string]string{
 	reasonUnknownDevice: "assign the device with turnout device assign; if the topic names no device, " +
 		"change --device-topics or --other-topics of turnout settings set",
 	reasonOtherTopic: "turnout settings set --other-topics all (or cluster:NAME) accepts such topics; " +
-		"if the topic names a device, add it to --device-topics",
-	reasonUnlisted:    "add the cluster to the listener's clusters",
-	reasonUnavailable: "repair the broker or gateway that did not answer; turnout status names it",
+		"if the topic names a device, add it to --device-topics, and keep its key within 256 bytes",
+	reasonUnlisted:    "add the cluster to the listener's clusters; turnout device route KEY names it",
+	reasonUnavailable: "repair the broker or gateway that did not answer, if it is still down",
 	reasonBroker:      "check the broker's access rules and limits for the application's user",
 	reasonTooLarge: "raise the limit that the message exceeds: the listener's max_packet_bytes, " +
 		"or the maximum packet size of the broker or the application",
