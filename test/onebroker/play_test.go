@@ -136,7 +136,7 @@ func TestGateSeedsHaveEveryChange(t *testing.T) {
 		t.Logf("seed %d has the roles %v", seed, h.Roles)
 	}
 	for _, role := range Roles {
-		if !slices.Contains(all.Roles, role) && !slices.Contains(failingRoles, role) {
+		if !slices.Contains(all.Roles, role) {
 			t.Errorf("no seed of the gate has the role %q", role)
 		}
 	}

@@ -25,9 +25,6 @@ const (
 // Roles are all roles.
 var Roles = []Role{Collector, Forgetter, Responder, Overlap, Scheduler, Service, Bridge, Hub, Cleaner}
 
-// failingRoles show differences of which nobody is told. No seed draws them.
-var failingRoles = []Role{Scheduler, Hub}
-
 // roleRarity says that one in so many seeds draws a role.
 const roleRarity = 4
 
@@ -44,7 +41,7 @@ func addRoles(h *History, seed uint64, p Profile) {
 		stream := fnv.New64()
 		stream.Write([]byte(role))
 		c := casting{rand.New(rand.NewPCG(seed, stream.Sum64())), h, p}
-		drawn := c.IntN(roleRarity) == 0 && p.Roles == nil && !slices.Contains(failingRoles, role)
+		drawn := c.IntN(roleRarity) == 0 && p.Roles == nil
 		if (drawn || slices.Contains(p.Roles, role)) && c.add(role) {
 			h.Roles = append(h.Roles, role)
 		}

@@ -157,7 +157,7 @@ func TestRolesLeaveTheOperatorAndTheFaultsAlone(t *testing.T) {
 			cast[role] = true
 		}
 	}
-	if len(cast) != len(Roles)-len(failingRoles) {
+	if len(cast) != len(Roles) {
 		t.Errorf("the seeds have only these roles: %v", cast)
 	}
 }
