@@ -55,3 +55,13 @@ func parseNetworks(validated []string) (networks []netip.Prefix) {
 	}
 	return networks
 }
+
+// AddApplicationListener adds a listener for applications that reaches all clusters. Without users, it admits any.
+func (c *Config) AddApplicationListener(name, address string, users []string) {
+	if len(users) == 0 {
+		users = []string{"*"}
+	}
+	c.Listeners = append(c.Listeners, proxy.ListenerConfig{
+		Name: name, Address: address, Role: proxy.RoleApplication, Clusters: []string{"*"}, Users: users,
+	})
+}

@@ -15,7 +15,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/turnout-mqtt/turnout/api/client"
-	"github.com/turnout-mqtt/turnout/fsm"
 )
 
 // maxPayload is the most that any channel takes; the cluster's own limit may be lower.
@@ -97,8 +96,8 @@ func addCommandFlags(c *cobra.Command) *commandFlags {
 
 func (k *commandFlags) buildCommand(a *app, changed func(string) bool) (client.Command, error) {
 	cmd, payload := client.Command{ID: k.id, Retain: k.retain, Subtopic: k.subtopic}, k.payload
-	if err := fsm.CheckSubtopic(k.subtopic); err != nil && changed("subtopic") {
-		return cmd, usageError("--subtopic " + err.Error())
+	if changed("subtopic") && (k.subtopic == "" || strings.HasPrefix(k.subtopic, "/")) { // the gateway checks the rest
+		return cmd, usageError("--subtopic must be levels below the device's own topic, such as config or commands/firmware")
 	}
 	if changed("qos") {
 		cmd.QoS = &k.qos

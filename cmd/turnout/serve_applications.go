@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/turnout-mqtt/turnout/node"
-	"github.com/turnout-mqtt/turnout/proxy"
 )
 
 const (
@@ -56,13 +55,7 @@ func (k *applicationFlags) extend(load func() (node.Config, error)) func() (node
 					"--listen-applications needs a port of its own; the listener %q has %s", l.Name, l.Address))
 			}
 		}
-		l := proxy.ListenerConfig{
-			Name: applicationListener, Address: k.address, Role: proxy.RoleApplication, Clusters: []string{"*"}, Users: k.users,
-		}
-		if len(l.Users) == 0 {
-			l.Users = []string{"*"}
-		}
-		cfg.Listeners = append(cfg.Listeners, l)
+		cfg.AddApplicationListener(applicationListener, k.address, k.users)
 		return cfg, nil
 	}
 }

@@ -19,7 +19,6 @@ import (
 
 	"github.com/turnout-mqtt/turnout/node"
 	"github.com/turnout-mqtt/turnout/node/upgrade"
-	"github.com/turnout-mqtt/turnout/proxy"
 )
 
 // imageVariable is set by the Dockerfile. Arguments of docker run replace the image's command with its --container.
@@ -171,7 +170,7 @@ func refuseOwnListener(cfg *node.Config, brokers []string) error {
 			same := strings.Replace(broker, "localhost:", "127.0.0.1:", 1) == l.Address || broker == l.Address
 			if same || everywhere && onLoopback(broker) && strings.HasSuffix(broker, ":"+port) {
 				flag := "--listen"
-				if l.Role == proxy.RoleApplication {
+				if l.Role == "application" {
 					flag = "--" + applicationsFlag
 				}
 				return usageError("the gateway itself would listen on --broker " + broker + "; give it another port with " + flag)

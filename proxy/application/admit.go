@@ -70,7 +70,7 @@ func readConnect(in *bufio.Reader, limit int) (mqtt.Connect, error) {
 	if _, err := io.ReadFull(in, whole); err != nil {
 		return mqtt.Connect{}, err
 	}
-	return parseConnect(whole)
+	return packet.ParseConnect(whole)
 }
 
 // refuseConnection answers a CONNECT that is not accepted.

@@ -5,8 +5,6 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/application/packet"
-	"github.com/turnout-mqtt/turnout/proxy/internal/wire"
-	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
 // A Mosquitto bridge sets the highest bit of the protocol level in its CONNECT. Legs cannot pass that bit on, because they
@@ -14,20 +12,6 @@ import (
 
 // bridgeLane is the lane for the state of a bridge. No device has this key.
 const bridgeLane fsm.DeviceKey = "\x00"
-
-// parseConnect parses strictly, except that it accepts a bridge.
-func parseConnect(whole []byte) (mqtt.Connect, error) {
-	const bridgeBit = 0x80
-	c := wire.SkipHeader(whole)
-	c.TakeField() // the protocol name
-	isBridge := len(c.Rest) > 0 && c.Rest[0]&bridgeBit != 0
-	if isBridge {
-		c.Rest[0] &^= bridgeBit
-	}
-	connect, err := mqtt.ParseConnect(whole, true)
-	connect.Bridge = isBridge
-	return connect, err
-}
 
 // addBridgeOptions spares a bridge the echo of its own messages, and lets it see the retain flag.
 func (s *session) addBridgeOptions(f *fsm.ApplicationFilter) {

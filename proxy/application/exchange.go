@@ -85,7 +85,9 @@ func (k *link) sendExchange(e *exchange, f fsm.ApplicationFilter) {
 }
 
 func (k *link) settleExchange(e *exchange, code byte) {
-	e.answered, e.code = true, code
+	if e.answered, e.code = true, code; e.kind == mqtt.SUBSCRIBE {
+		k.noteSuback()
+	}
 	switch _, wanted := k.session.subs.filters[e.text]; {
 	case e.kind == mqtt.UNSUBSCRIBE:
 		delete(k.leg.owesUnsubscribe, e.text)

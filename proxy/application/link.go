@@ -51,6 +51,7 @@ type link struct {
 	shares           bool            // it is known to deliver to shared subscriptions
 	paused           bool            // it is not being read, because the application is behind
 	shedding         bool            // it has passed over messages that the next link must get again
+	pastQueue        bool            // a SUBACK came when no queued message was left
 	caughtUp         bool            // what the broker had queued has arrived
 	progress         uint64          // counts PUBACKs and pauses
 	probe            queueProbe

@@ -70,16 +70,21 @@ func (k *link) noteSubscribe() {
 	*v.listings[k.leg] = listing{asked: now, heard: now, unsolicited: !s.subs.changing}
 }
 
+// noteSuback must be called for each SUBACK, which the stored values follow.
+func (k *link) noteSuback() {
+	k.pastQueue = k.pastQueue || k.probe.proofsDue == 0 && k.leg.inbox.len() == 0
+}
+
 // isStored reports whether a broker sent a message because of a subscription, and not because somebody published it.
-// With Retain As Published both look the same. Then only what follows a SUBSCRIBE at once counts as stored, and nothing
-// in a resumed session, whose queue comes at that time too.
+// With Retain As Published both look the same. Then only what follows a SUBSCRIBE at once counts as stored, and in a
+// resumed session only if its queue had arrived before.
 func (l *leg) isStored(p *packet.Publish) bool {
 	s := l.session
 	if !p.Retain || !s.keepsRetainFlag(p.Topic) {
 		return p.Retain
 	}
 	listed := s.values.listings[l]
-	return listed != nil && l.link != nil && !l.link.sessionPresent &&
+	return listed != nil && l.link != nil && (l.link.pastQueue || !l.link.sessionPresent) &&
 		time.Since(listed.heard) < s.srv.timers.straggler && time.Since(listed.asked) < maxCatchUp
 }
 

@@ -247,3 +247,17 @@ func TestCopiesOfOneValueComeOnceForEachSubscription(t *testing.T) {
 		}
 	})
 }
+
+func TestBridgeThatResumesGetsThePresentValue(t *testing.T) {
+	runWorld(t, func(t *testing.T, w *world) {
+		asBridge := func(c *mqtt.Connect) { c.Version, c.Bridge, c.CleanStart = mqtt.V311, true, false }
+		w.connectDevice("e", "east", true)
+		w.listen("devices/#", asBridge).Close()
+		pass(2 * time.Second)
+		app := w.listen("devices/#", asBridge)
+		w.east.link().sendRetained("devices/e/status", "online")
+		app.expectMessage("online")
+		w.west.link().sendRetained("devices/e/status", "offline")
+		app.expectSilence()
+	})
+}

@@ -197,6 +197,20 @@ func (d Disconnect) Append(dst []byte, v mqtt.Version) []byte {
 	return append(dst, mqtt.ClientDisconnect(v)...)
 }
 
+// ParseConnect parses a CONNECT strictly, except that it accepts a Mosquitto bridge. It clears the bridge's bit in whole.
+func ParseConnect(whole []byte) (mqtt.Connect, error) {
+	const bridgeBit = 0x80
+	c := wire.SkipHeader(whole)
+	c.TakeField() // the protocol name
+	isBridge := len(c.Rest) > 0 && c.Rest[0]&bridgeBit != 0
+	if isBridge {
+		c.Rest[0] &^= bridgeBit
+	}
+	connect, err := mqtt.ParseConnect(whole, true)
+	connect.Bridge = isBridge
+	return connect, err
+}
+
 // AppendAcceptance appends a successful CONNACK (§3.2).
 func AppendAcceptance(dst []byte, v mqtt.Version, sessionPresent bool, p *Properties) []byte {
 	start, flags := len(dst), byte(0)
