@@ -70,6 +70,17 @@ func (l *leg) isLeftByCopy(p *packet.Publish) bool {
 	return i < failed
 }
 
+// hasUncopiedValues reports whether a copy of a device's retained messages has left some at this leg for good. They may be
+// newer than those at the device's place, if it has returned there.
+func (l *leg) hasUncopiedValues(topic []byte) bool {
+	opts := &l.session.srv.opts
+	stored := opts.Tables.StoredSession(opts.Router.DeviceKey(string(topic)), fsm.Tenant{})
+	return slices.ContainsFunc(stored.Left, func(left fsm.LeftPlace) bool {
+		o := left.Retained
+		return (o == fsm.RetainedUnlisted || o == fsm.RetainedConflict || o == fsm.RetainedTooLarge) && l.serves(left.Place)
+	})
+}
+
 func (l *leg) serves(at fsm.Place) bool {
 	c := l.session.srv.opts.Tables.Topology().ClusterByID(at.Cluster)
 	return c != nil && c.LegOf(at.Node) == l.place

@@ -223,7 +223,7 @@ func (l *leg) isSuperseded(p *packet.Publish) bool {
 		listed.heard = time.Now()
 	}
 	at, _ := l.findLatest(p, last, stored)
-	if !isSystem && !slices.Contains(at.legs, l.place) {
+	if !isSystem && !slices.Contains(at.legs, l.place) && !(stored && len(at.legs) > 0 && l.hasUncopiedValues(p.Topic)) {
 		ahead = at.legs
 	}
 	proven := slices.Contains(ahead, last.place)

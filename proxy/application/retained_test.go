@@ -40,6 +40,11 @@ func TestCopiedRetainedMessageComesOnlyFromNewBroker(t *testing.T) {
 		w.west.link().send(&value)
 		app.expectMessage("v")
 
+		note(fsm.SessionChange{At: west, Left: east, Retained: fsm.RetainedUnlisted})
+		w.connectDevice("e", "west", false)
+		w.east.link().sendRetained("devices/e/config", "never copied")
+		app.expectMessage("never copied")
+
 		note(fsm.SessionChange{At: west, Left: east, Outcome: fsm.CarryDone, Retained: fsm.RetainedCopied})
 		w.east.link().send(&value)
 		app.expectSilence()
