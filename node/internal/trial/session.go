@@ -43,6 +43,7 @@ type session struct {
 	version  mqtt.Version
 	deadline time.Time
 	lastID   uint16
+	noRetain bool // the CONNACK said Retain Available 0
 	err      error
 
 	live, retained map[string]bool // the topics on which a test message has arrived
@@ -86,6 +87,8 @@ func (s *session) connect(login mqtt.Connect) error {
 	}
 	switch ack.Code {
 	case mqtt.CodeSuccess:
+		offers, _ := packet.DecodeProperties(ack.Properties, mqtt.CONNACK) // without them, its DISCONNECT tells
+		s.noRetain = offers.RetainAvailable != nil && *offers.RetainAvailable == 0
 		return nil
 	case codeBadCredentials, codeNotAuthorized, mqtt.CodeBadCredentials, mqtt.CodeNotAuthorized, mqtt.CodeBadAuthMethod:
 		return errLoginRefused
@@ -170,6 +173,9 @@ func (s *session) subscribe(filter string) (refused bool) {
 
 // publish reports whether the broker refuses a message, which only MQTT 5 with QoS 1 can say.
 func (s *session) publish(p packet.Publish) (refused bool) {
+	if p.Retain && s.noRetain && s.err == nil { // the broker would close, and a reset can overtake its DISCONNECT
+		s.err = errNoRetain
+	}
 	if p.QoS == 0 {
 		s.send(p.Append(nil, s.version))
 		return false
