@@ -19,6 +19,7 @@ func TestBetweenMosquittoAndActiveMQ(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = activeMQ.Kill9() })
 	w := newWorld(t, 2)
+	w.eastDeniesSessions = true
 	w.addMosquitto("west", false)
 	url := "dns://" + strings.Replace(activeMQ.Address, "127.0.0.1", "localhost", 1) + "?type=A"
 	w.addCluster("east", activeMQ.Address, client.ClusterSpec{Driver: "dns", ManagementURLs: []string{url}})

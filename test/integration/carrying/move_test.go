@@ -69,7 +69,11 @@ func (w *world) connect(d *device) {
 	d.Device, err = harness.ConnectDevice(w.ctx, o)
 	w.check(err)
 	w.Cleanup(d.Device.Kill)
-	if d.connections = append(d.connections, d.Device); d.SessionPresent() == first {
+	d.connections = append(d.connections, d.Device)
+	// Back from such a broker, the flag is 1 only if a queued message has come before the CONNACK. The device does not
+	// subscribe again, so its commands still prove that it has its subscriptions.
+	isOpen := w.eastDeniesSessions && len(d.connections) == 3
+	if !isOpen && d.SessionPresent() == first {
 		w.Errorf("%s: Session Present is %v at connection %d", d.key, first, len(d.connections))
 	}
 }

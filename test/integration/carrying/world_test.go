@@ -43,6 +43,8 @@ type world struct {
 	listeners [][]proxy.ListenerConfig // by gateway
 	brokers   map[string]string        // plain address by cluster
 	backend   *backend                 // nil without an application
+
+	eastDeniesSessions bool // its CONNACK never has Session Present
 }
 
 func newWorld(t testing.TB, gateways int) *world {
