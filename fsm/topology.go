@@ -21,6 +21,8 @@ type Topology struct {
 	Rules    *Rules // nil until the first rule was written
 	// Applications are the persistent sessions of application listeners, sorted by id.
 	Applications []*Application
+	// SharedTopics are sorted by id, so the oldest is first. Of two that overlap, one has all clusters of the other. Level7.
+	SharedTopics []*SharedTopic
 
 	expired     uint32         // bindings that expired on Day
 	ruleByHash  map[uint32]int // Tenant.RuleHash → position in Rules

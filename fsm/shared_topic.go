@@ -1,0 +1,77 @@
+package fsm
+
+import "slices"
+
+// Limits of shared topics.
+const (
+	MaxSharedTopics      = 64
+	MaxSharedFilterBytes = 1024
+	MaxShareMembers      = 128
+)
+
+// SharedTopic is a topic filter whose messages the gateways copy between brokers. Those in a Topology are immutable.
+type SharedTopic struct {
+	Filter     string        `cbor:"1,keyasint"`
+	Clusters   []ClusterName `cbor:"2,keyasint"`           // sorted names, or only AllClusters
+	Credential string        `cbor:"3,keyasint,omitempty"` // reference to "user:password"; empty: that of each channel
+	// ID is larger than that of every older shared topic, and stays through changes. It names the sessions at the brokers.
+	ID      uint64        `cbor:"4,keyasint,omitempty"`
+	Members []ShareMember `cbor:"5,keyasint,omitempty"` // the brokers that have confirmed the subscription
+	Stopped string        `cbor:"6,keyasint,omitempty"` // why a gateway stopped the sharing; empty while it runs
+}
+
+// ShareMember is what the next gateway must know of one broker of a shared topic.
+type ShareMember struct {
+	Leg Leg `cbor:"1,keyasint"`
+	// Filled says that the broker has had the retained values of the others, and has missed none since.
+	Filled bool `cbor:"2,keyasint,omitempty"`
+	// Outdated says that the values of the others replace its own, because it is new or has missed some.
+	Outdated bool   `cbor:"3,keyasint,omitempty"`
+	Missed   uint64 `cbor:"4,keyasint,omitempty"` // messages of other members that it did not get
+	Dropped  uint64 `cbor:"5,keyasint,omitempty"` // its own messages that it dropped before a gateway fetched them
+	// LossMillis is when messages were last lost here, in Unix milliseconds, and Loss says how.
+	LossMillis int64  `cbor:"6,keyasint,omitempty"`
+	Loss       string `cbor:"7,keyasint,omitempty"` // at most 512 bytes
+}
+
+// PutSharedTopic shares a filter, or changes the clusters and the credential of a shared one. It ends a stop.
+type PutSharedTopic struct {
+	Filter     string        `cbor:"1,keyasint"`
+	Clusters   []ClusterName `cbor:"2,keyasint,omitempty"` // empty: all
+	Credential string        `cbor:"3,keyasint,omitempty"`
+}
+
+// RemoveSharedTopic ends the sharing of a filter.
+type RemoveSharedTopic struct {
+	Filter string `cbor:"1,keyasint"`
+}
+
+// NoteSharedTopic is written by the gateway that carries a shared topic. It replaces the members. It is not part of the
+// history of changes.
+type NoteSharedTopic struct {
+	ID      uint64        `cbor:"1,keyasint"`
+	Members []ShareMember `cbor:"2,keyasint,omitempty"`
+	Stop    string        `cbor:"3,keyasint,omitempty"` // sets Stopped, unless it is empty; at most 512 bytes
+}
+
+// Member returns the state of a leg, if it has joined.
+func (s *SharedTopic) Member(leg Leg) (_ ShareMember, joined bool) {
+	if i := slices.IndexFunc(s.Members, func(m ShareMember) bool { return m.Leg == leg }); i >= 0 {
+		return s.Members[i], true
+	}
+	return ShareMember{Leg: leg}, false
+}
+
+// SharedTopic finds a shared filter, nil if there is none.
+func (t *Topology) SharedTopic(filter string) *SharedTopic {
+	if i := slices.IndexFunc(t.SharedTopics, func(s *SharedTopic) bool { return s.Filter == filter }); i >= 0 {
+		return t.SharedTopics[i]
+	}
+	return nil
+}
+
+// Joins reports whether a leg belongs to one of the clusters of a shared topic.
+func (t *Topology) Joins(s *SharedTopic, leg Leg) bool {
+	c := t.ClusterByID(leg.Cluster)
+	return c != nil && c.Name.In(s.Clusters)
+}
