@@ -33,6 +33,7 @@ var (
 	endRemoved    = &ending{"removed", mqtt.CodeAdministrativeAction, "an operator has removed the session"}
 	endOutdated   = &ending{"outdated", 0, "the session was resumed from outdated tables"}
 	endShutdown   = &ending{"shutdown", 0, "the gateway is stopping"}
+	endWillLost   = &ending{"will_lost", 0, "a broker may have published the will, so the application must connect again"}
 )
 
 func explainReadError(err error) *ending {
@@ -89,7 +90,7 @@ func (s *session) finish() {
 	} else if e.reason == reasonBadPacket {
 		s.noteRefusal(reasonBadPacket, e.text)
 	}
-	if e != endDisconnect && e != endShutdown {
+	if e != endDisconnect && e != endShutdown && e != endWillLost {
 		s.farewell.Code = packet.CodeWithWill
 	}
 	if s.farewell.Code == packet.CodeWithWill && e != endTakenOver {
@@ -137,6 +138,28 @@ func (s *session) placeWill() {
 }
 
 func (l *leg) carriesWill() bool { return slices.Contains(l.session.willPlaces, l.place) }
+
+// watchWill makes an application announce itself again after a broker may have published its will. At a single broker it
+// would have lost its connection. So the connection ends here too, but only when the leg is back and its link has lasted:
+// a broker that is down or flapping must not interrupt the traffic of the others. It returns when ctx, the link's, ends.
+func (k *link) watchWill(ctx context.Context) {
+	s, l := k.session, k.leg
+	if !l.carriesWill() {
+		return
+	}
+	s.mu.Lock()
+	lost := slices.Contains(s.lostWills, l.place)
+	s.mu.Unlock()
+	if lost && pause(ctx, s.srv.timers.ping) {
+		s.end(endWillLost)
+	}
+	<-ctx.Done()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !lost && s.accepted && !errors.Is(context.Cause(ctx), errMoving) { // a move begins with a DISCONNECT
+		s.lostWills = append(s.lostWills, l.place)
+	}
+}
 
 // publishOrphanedWill sends the will on any link if no broker holds it. The caller holds s.mu.
 func (s *session) publishOrphanedWill() {

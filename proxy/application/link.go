@@ -124,6 +124,7 @@ func (k *link) serve(ctx context.Context) error {
 	})
 	halves.Go(func() { k.probeQueue(ctx) })
 	halves.Go(func() { k.watchPlace(ctx) })
+	halves.Go(func() { k.watchWill(ctx) })
 	for pause(ctx, k.pingInterval) {
 		k.sendPing()
 	}

@@ -146,6 +146,7 @@ func cutText(text string, limit int) string {
 type troubles struct {
 	refused     uint64
 	lastRefusal string
+	lostWills   []fsm.Leg // where a link with the will has broken
 }
 
 // noteRefusal makes a refusal visible, since QoS 0 and MQTT 3.1.1 cannot carry it. The caller holds s.mu.
