@@ -64,6 +64,12 @@ func (t *Tables) apply(index uint64, c Command) Result {
 		return t.applyPutApplication(index, c)
 	case *RemoveApplication:
 		return t.applyRemoveApplication(index, c)
+	case *PutSharedTopic:
+		return t.applyPutSharedTopic(index, c)
+	case *RemoveSharedTopic:
+		return t.applyRemoveSharedTopic(index, c)
+	case *NoteSharedTopic:
+		return t.applyNoteSharedTopic(index, c)
 	case *Recorded:
 		return t.applyRecorded(index, c)
 	}
@@ -148,6 +154,11 @@ func (t *Tables) applyRemoveCluster(index uint64, c *RemoveCluster) Result {
 	}
 	if r := topo.ruleOf(c.Name); r != nil {
 		return refusal(NewError(CodeInUse, "name", "the routing rule %q names this cluster", string(r.Name)))
+	}
+	for _, s := range topo.SharedTopics {
+		if slices.Contains(s.Clusters, c.Name) {
+			return refusal(NewError(CodeInUse, "name", "the shared topic %q names this cluster", shorten(s.Filter)))
+		}
 	}
 	for _, m := range t.moves.open() {
 		if m.Spec.From == c.Name || m.Spec.To == c.Name {

@@ -39,6 +39,10 @@ const (
 	KindRemoveApplication Kind = 31
 
 	KindNoteInvite Kind = 50
+
+	KindPutSharedTopic    Kind = 60
+	KindRemoveSharedTopic Kind = 61
+	KindNoteSharedTopic   Kind = 62
 )
 
 // Command is one change of the tables. Validate checks everything that does not depend on the tables; it is called by
@@ -319,6 +323,12 @@ func newCommand(k Kind) Command {
 		return new(PutApplication)
 	case KindRemoveApplication:
 		return new(RemoveApplication)
+	case KindPutSharedTopic:
+		return new(PutSharedTopic)
+	case KindRemoveSharedTopic:
+		return new(RemoveSharedTopic)
+	case KindNoteSharedTopic:
+		return new(NoteSharedTopic)
 	case KindRecorded:
 		return new(Recorded)
 	}

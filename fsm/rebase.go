@@ -17,6 +17,7 @@ import (
 //   - Device records and draining nodes lose their orders to close sessions. Whoever was to be closed for a change of long ago is not closed for it again.
 //   - The moves of devices are those of the backup, and can be reverted. Other moves count as undone (move_restore.go).
 //   - Running records of applications stay, and the backup adds the others.
+//   - Shared topics are those of the backup. One that is shared now keeps its id and its members.
 //   - Carried sessions stay where the running tables have them (carry_restore.go).
 //   - Settings and broker clusters that nobody could have proposed are refused (restorable.go).
 //   - The history of changes is the running one, which knows more than that of the backup. Only if it is empty, that of the backup is taken. The restore
@@ -88,7 +89,7 @@ func (o Rebase) Copy(r io.Reader, w io.Writer) (SnapshotInfo, error) {
 func (o Rebase) Stale(now *Topology) bool {
 	was := o.Onto
 	return now.Settings.ClusterID != was.Settings.ClusterID || now.Features != was.Features || now.lastCluster != was.lastCluster || now.lastNode != was.lastNode ||
-		!slices.Equal(now.Gateways, was.Gateways)
+		now.lastShared != was.lastShared || !slices.Equal(now.Gateways, was.Gateways)
 }
 
 func (o Rebase) topology(from *Topology) *Topology {
@@ -102,6 +103,7 @@ func (o Rebase) topology(from *Topology) *Topology {
 	t.lastNode = max(t.lastNode, o.Onto.lastNode)
 	t.dropDrainOrders()
 	t.mergeApplications(o.Onto.Applications)
+	t.mergeSharedTopics(o.Onto)
 	return t
 }
 

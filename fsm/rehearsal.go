@@ -17,7 +17,7 @@ func (r *Rehearsal) Topology() *Topology { return r.topo }
 func (r *Rehearsal) Try(c Command) error {
 	switch c.(type) {
 	case *PutCluster, *RemoveCluster, *UpdateNodes, *SetNode, *PutRule, *RemoveRule, *ReplaceRules, *PutSettings,
-		*RemoveApplication, *ChangeMove: // these only read devices, and change no move but in the copy
+		*RemoveApplication, *PutSharedTopic, *RemoveSharedTopic, *ChangeMove: // these only read devices, and change no move but in the copy
 	default:
 		return NewError(CodeUnsupported, "", "command kind %d cannot be rehearsed", c.Kind())
 	}

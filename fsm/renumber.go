@@ -29,6 +29,7 @@ func (p *pinned) renumber(onto *Topology, index uint64) error {
 	topo.lastCluster += onto.lastCluster
 	topo.lastNode += onto.lastNode
 	topo.Gateways = p.topo.Gateways
+	topo.SharedTopics = p.topo.SharedTopics // mergeSharedTopics drops their members
 	if p.topo.Rules != nil {
 		rules := slices.Clone(p.topo.Rules.Items)
 		for i := range rules {

@@ -64,6 +64,9 @@ func (t *Topology) restorable(inForce Features, identity func(string) error) err
 			return err
 		}
 	}
+	if err := t.restorableSharedTopics(inForce); err != nil {
+		return err
+	}
 	return t.restorableRules(inForce)
 }
 

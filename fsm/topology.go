@@ -29,6 +29,7 @@ type Topology struct {
 	carrying    int            // clusters with CarrySessions
 	lastCluster ClusterID
 	lastNode    NodeID
+	lastShared  uint64 // the largest SharedTopic.ID that was ever given
 	byID        map[ClusterID]*Cluster
 	nodes       nodeIndex
 }
@@ -119,13 +120,15 @@ type topologyHead struct {
 	Expired     uint32    `cbor:"9,keyasint,omitempty"`
 	Rules       bool      `cbor:"19,keyasint,omitempty"` // a part with the routing rules follows the gateways
 
-	Applications int `cbor:"20,keyasint,omitempty"` // rows between the gateways and the rules
+	Applications int    `cbor:"20,keyasint,omitempty"` // rows between the gateways and the rules
+	SharedTopics int    `cbor:"21,keyasint,omitempty"` // rows after the applications
+	LastShared   uint64 `cbor:"22,keyasint,omitempty"`
 }
 
 func newTopology(h topologyHead) *Topology {
 	return &Topology{
 		Index: h.Index, Settings: h.Settings, lastCluster: h.LastCluster, lastNode: h.LastNode,
-		Features: h.Features, Day: h.Day, expired: h.Expired,
+		Features: h.Features, Day: h.Day, expired: h.Expired, lastShared: h.LastShared,
 		byID: map[ClusterID]*Cluster{}, nodes: nodeIndex{},
 	}
 }
@@ -134,12 +137,12 @@ func (t *Topology) head() topologyHead {
 	return topologyHead{
 		Index: t.Index, Settings: t.Settings, LastCluster: t.lastCluster, LastNode: t.lastNode,
 		Clusters: len(t.Clusters), Gateways: len(t.Gateways), Features: t.Features, Day: t.Day, Expired: t.expired,
-		Rules: t.Rules != nil, Applications: len(t.Applications),
+		Rules: t.Rules != nil, Applications: len(t.Applications), SharedTopics: len(t.SharedTopics), LastShared: t.lastShared,
 	}
 }
 
-// parts hands out the topology piece by piece: head, clusters, gateways, applications, and the routing rules if there
-// ever were any. Snapshots and the checksum are made of it.
+// parts hands out the topology piece by piece: head, clusters, gateways, applications, shared topics, and the routing
+// rules if there ever were any. Snapshots and the checksum are made of it.
 func (t *Topology) parts(visit func(v any) error) error {
 	if err := visit(t.head()); err != nil {
 		return err
@@ -156,6 +159,11 @@ func (t *Topology) parts(visit func(v any) error) error {
 	}
 	for _, a := range t.Applications {
 		if err := visit(a); err != nil {
+			return err
+		}
+	}
+	for _, s := range t.SharedTopics {
+		if err := visit(s); err != nil {
 			return err
 		}
 	}
@@ -197,6 +205,9 @@ func readTopology(next func(v any) error) (*Topology, error) {
 		t.Gateways = append(t.Gateways, g)
 	}
 	if err := t.readApplications(h.Applications, next); err != nil {
+		return nil, err
+	}
+	if err := t.readSharedTopics(h.SharedTopics, next); err != nil {
 		return nil, err
 	}
 	if h.Rules {
