@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -76,6 +78,29 @@ type commandFlags struct {
 	wait              time.Duration
 }
 
+// expirySeconds is a flag that takes a number of seconds or a duration.
+type expirySeconds uint32
+
+// String returns the number of seconds.
+func (e *expirySeconds) String() string { return fmt.Sprint(uint32(*e)) }
+
+// Set refuses fractions of a second: MQTT has none, and rounding down to 0 would mean never.
+func (e *expirySeconds) Set(text string) error {
+	if seconds, err := strconv.ParseUint(text, 0, 32); err == nil {
+		*e = expirySeconds(seconds)
+		return nil
+	}
+	d, err := time.ParseDuration(text)
+	if err != nil || d < 0 || d%time.Second != 0 || d/time.Second > math.MaxUint32 {
+		return fmt.Errorf("must be whole seconds from 0 to %d, such as 90, 90s or 2h", uint32(math.MaxUint32))
+	}
+	*e = expirySeconds(d / time.Second)
+	return nil
+}
+
+// Type returns what help shows as the value.
+func (e *expirySeconds) Type() string { return "duration" }
+
 func addCommandFlags(c *cobra.Command) *commandFlags {
 	k, f := &commandFlags{}, c.Flags()
 	f.StringVar(&k.payload, "payload", "", "payload as `TEXT`")
@@ -85,7 +110,8 @@ func addCommandFlags(c *cobra.Command) *commandFlags {
 	f.BoolVar(&k.retain, "retain", false,
 		"the broker keeps the command for a device that subscribes later; an empty payload deletes it")
 	f.Uint8Var(&k.qos, "qos", 0, "quality of service `QOS`, 0 or 1 (default: the cluster's setting)")
-	f.Uint32Var(&k.expiry, "expiry", 0, "message expiry in `SECONDS` (default: the cluster's setting)")
+	f.Var((*expirySeconds)(&k.expiry), "expiry",
+		"message expiry as a `DURATION` such as 90s or 2h, or in seconds; 0: never (default: the cluster's setting)")
 	f.StringVar(&k.id, "id", "",
 		"idempotency `ID`: for 10 minutes a repeat through any gateway is not sent again (default: a random one)")
 	f.DurationVar(&k.wait, "wait-reply", 0, "wait this `DURATION`, at most 60s, for the device's reply and print it")
