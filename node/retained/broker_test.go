@@ -30,6 +30,7 @@ type fakeBroker struct {
 	mu sync.Mutex
 	quirks
 	values  map[string]string
+	repeats []string // topics of the live messages that were marked as retained values
 	clients []*fakeClient
 	second  int64 // in which the broker has stored `writes` messages
 	writes  int
@@ -129,6 +130,9 @@ func (b *fakeBroker) publish(p packet.Publish) {
 	topic := string(p.Topic)
 	if now := time.Now().Unix(); now != b.second {
 		b.second, b.writes = now, 0
+	}
+	if !p.Retain && p.CutRetainedMark() {
+		b.repeats = append(b.repeats, topic)
 	}
 	if p.Retain && (b.rate == 0 || b.writes < b.rate) {
 		b.writes++

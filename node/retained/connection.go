@@ -27,7 +27,8 @@ type connection struct {
 	out     []byte
 	unwatch func() bool
 	version mqtt.Version
-	window  int // publishes in flight
+	window  int    // publishes in flight
+	maxSize uint32 // of a packet; 0: the broker names no limit
 	lastID  uint16
 	awaited map[uint16]func(packet.Ack)
 	opened  time.Time
@@ -59,7 +60,7 @@ func openConnection(life context.Context, socket net.Conn, login mqtt.Connect) (
 		c.close()
 		return nil, fmt.Errorf("log in: %w", err)
 	}
-	c.window = max(1, min(int(ack.ReceiveMaximum), maxBatch))
+	c.window, c.maxSize = max(1, min(int(ack.ReceiveMaximum), maxBatch)), ack.MaximumPacketSize
 	return c, nil
 }
 
@@ -230,6 +231,11 @@ func (c *connection) publishAll(call *call) error {
 		p := packet.Publish{
 			Topic: []byte(m.Topic), Payload: []byte(m.Payload), Properties: []byte(m.Properties), QoS: m.QoS,
 			Retain: !call.live,
+		}
+		if marked := p; call.live { // the application listener restores the flag for Retain As Published
+			if marked.MarkRetained(); c.maxSize == 0 || uint32(marked.Size(c.version)) <= c.maxSize {
+				p = marked
+			}
 		}
 		if p.QoS > 0 {
 			p.ID = c.expectAck(func(ack packet.Ack) {

@@ -106,6 +106,35 @@ func (w *world) movePump(from, to int, outcome fsm.RetainedOutcome, want values)
 	}
 }
 
+func TestOwedValuesAreMarkedAsRetained(t *testing.T) {
+	simulate(t, quirks{}, func(w *world) {
+		w.setValues(west, values{"state": "on"})
+		c := w.newCopy("pump", west, east)
+		w.runCopy(c)
+		c.Owe(fsm.OutdatedValues("").With("devices/pump/state", "on"))
+		if err := c.SendOwedValues(w.t.Context(), w.store); err != nil {
+			w.t.Fatal(err)
+		}
+		synctest.Wait()
+		if got := strings.Join(w.brokers[east].repeats, " "); got != "devices/pump/state" {
+			w.t.Fatalf("marked topics: %q", got)
+		}
+	})
+}
+
+func TestPublishWithQoS0IsSentAtOnce(t *testing.T) {
+	simulate(t, quirks{}, func(w *world) {
+		for _, payload := range []string{"on", "off"} { // the second finds a connection that awaits nothing
+			r := Request{Publish: []Message{{Topic: "devices/pump/state", Payload: payload}}}
+			if _, err := w.store.Exchange(w.t.Context(), placeOf(east), r); err != nil {
+				w.t.Fatal(err)
+			}
+			synctest.Wait()
+			w.wantValues(east, values{"state": payload})
+		}
+	})
+}
+
 func TestManyCopiesAreComplete(t *testing.T) {
 	const devices, topics = 80, 25
 	for name, q := range map[string]quirks{"no limit": {}, "queue": {queue: 1000}, "rate": {rate: 300}} {

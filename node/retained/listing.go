@@ -148,7 +148,7 @@ func (c *connection) listOnce(calls []*call) (received int, err error) {
 	}
 	switch denied := false; {
 	case len(all) == 0:
-		return 0, nil
+		return 0, c.flush() // publishes with QoS 0 have waited for no answer, so they may be unsent
 	case c.marker != "":
 		all = append(all, c.marker)
 		c.sendFilters(mqtt.SUBSCRIBE, []string{c.marker}, func(string) { denied = true })

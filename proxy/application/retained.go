@@ -19,8 +19,17 @@ func isGatewayTopic(topic []byte) bool {
 }
 
 // isOutdated reports whether the application must not get a message, because it is not the present value of its topic. It
-// may rename a $SYS topic. If it returns false, the caller must deliver the message. The caller holds the session's lock.
-func (l *leg) isOutdated(p *packet.Publish) bool { return l.isLeftByCopy(p) || l.isSuperseded(p) }
+// may rename a $SYS topic, or restore the retain flag. If it returns false, the caller must deliver the message. The caller
+// holds the session's lock.
+func (l *leg) isOutdated(p *packet.Publish) bool {
+	repeatsValue := p.CutRetainedMark()
+	if l.isLeftByCopy(p) || l.isSuperseded(p) {
+		return true
+	}
+	// The flag comes last, because the checks above would take the message for a stored value.
+	p.Retain = p.Retain || repeatsValue && l.session.keepsRetainFlag(p.Topic)
+	return false
+}
 
 // hasFilter reports whether a filter that matches a topic meets a condition. The caller holds s.mu.
 func (s *session) hasFilter(topic []byte, meets func(fsm.ApplicationFilter) bool) bool {

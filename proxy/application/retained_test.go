@@ -64,6 +64,32 @@ func TestCopiedRetainedMessageComesOnlyFromNewBroker(t *testing.T) {
 	})
 }
 
+func TestRepeatedValueGetsItsRetainFlagBack(t *testing.T) {
+	runWorld(t, func(t *testing.T, w *world) {
+		app := w.connect(0, 0)
+		app.subscribe("devices/e/config", 1)
+		filters := []packet.Filter{{Text: "devices/e/state", RetainAsPublished: true}}
+		app.send(packet.Request{Type: mqtt.SUBSCRIBE, ID: 2, Filters: filters})
+		app.expectAck(mqtt.SUBACK, 2, 0)
+		for _, c := range []struct {
+			topic, payload string
+			retain         bool
+		}{
+			{"devices/e/state", "value", true},
+			{"devices/e/config", "value", false},
+			{"devices/e/state", "a reply with the properties of the value", false},
+		} {
+			p := packet.Publish{Topic: []byte(c.topic), Payload: []byte("value")}
+			p.MarkRetained()
+			p.Payload = []byte(c.payload)
+			w.east.link().send(&p)
+			got := app.expectMessage(c.payload)
+			wantEqual(t, "retain flag on "+c.topic, got.Retain, c.retain)
+			wantEqual(t, "properties", string(got.Properties), "")
+		}
+	})
+}
+
 func TestApplicationSeesNoTopicsOfGateways(t *testing.T) {
 	runWorld(t, func(t *testing.T, w *world) {
 		app := w.connect(0, 0)
