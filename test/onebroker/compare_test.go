@@ -64,6 +64,11 @@ func refuses(payload string) change {
 	return func(_ *History, r *Record) { r.Sent[payload].Acknowledged = false }
 }
 
+// expires makes "b" a message that expires, whose acknowledgement took some seconds.
+func expires(seconds int) change {
+	return func(_ *History, r *Record) { r.Sent["b"].Do, r.Sent["b"].Answered = PublishExpiring, at(1, 10+seconds) }
+}
+
 func alarms(text string) change {
 	return func(_ *History, r *Record) { r.Alarms = append(r.Alarms, text) }
 }
@@ -131,6 +136,9 @@ func TestCompare(t *testing.T) {
 		"a reply is not shown":            {NoReply, false, []change{noReply}},
 		"a refusal":                       {Lost, excused, []change{loseB, refuses("b")}},
 		"a refusal after all faults":      {Lost, false, []change{gets(meter, "a", "b"), refuses("probe")}},
+		"it expired during a fault":       {Lost, excused, []change{loseB, expires(2), fails(KillGateway, "gw-2", 1, holdings{})}},
+		"it had time left":                {Lost, false, []change{loseB, expires(1), fails(KillGateway, "gw-2", 1, holdings{})}},
+		"it expired in calm times":        {Lost, false, []change{loseB, expires(4)}},
 		"QoS 0 in calm times":             {Lost, false, []change{loseB, qos0}},
 		"QoS 0 during a fault":            {Lost, excused, []change{loseB, qos0, fails(KillGateway, "gw-2", 1, holdings{})}},
 		"QoS 0 long before an overload":   {Lost, false, []change{loseB, qos0, lateOverload}},

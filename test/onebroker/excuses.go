@@ -21,6 +21,11 @@ var excuses = []struct {
 		evidence.isUnacknowledged,
 	},
 	{
+		"the publisher's acknowledgement comes after the message has expired",
+		"that message, during a fault",
+		evidence.expiredBeforeAcknowledgement,
+	},
+	{
 		"the client sees its connection break",
 		"its will, if it gave up or there was a fault. Without a lasting session, also the messages until it is back",
 		evidence.sawBreak,
@@ -139,6 +144,13 @@ func (e evidence) findConnection(client string, meets func(*Connection) bool) *C
 		return all[i]
 	}
 	return nil
+}
+
+// expiredBeforeAcknowledgement reports whether a fault kept a message in the gateway for its whole lifetime. The gateway must
+// then delete it [MQTT-3.3.2-5], also for the subscribers that were connected.
+func (e evidence) expiredBeforeAcknowledgement() bool {
+	return e.Kind == Lost && e.sent.Do == PublishExpiring && e.record.hadFaultIn(e.sent.Round) &&
+		e.sent.Answered.Sub(e.sent.At) >= briefSeconds*time.Second
 }
 
 func (e evidence) isUnacknowledged() bool {
