@@ -56,6 +56,10 @@ type Options struct {
 	Certificates Certificates
 	// Applications may be nil: then none are listed.
 	Applications Applications
+	// SharedTopics may be nil: then the state of each shared topic is unknown.
+	SharedTopics SharedTopics
+	// ShareTrial may be nil: then a filter is shared without a login at its brokers.
+	ShareTrial ShareTrial
 	// Assessor may be nil: then changes have no findings, and those that have no other dry run refuse one.
 	Assessor Assessor
 	// ClusterChecker may be nil: then a check finds nothing that the tables do not refuse.
@@ -192,6 +196,7 @@ func (a *API) routes() error {
 	a.registerCertificates()
 	a.registerInvites()
 	a.registerApplications()
+	a.registerSharedTopics()
 	a.registerDevices()
 	a.registerBulk()
 	a.registerCommands()

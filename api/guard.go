@@ -153,7 +153,7 @@ func reads(r *http.Request) bool { return r.Method == http.MethodGet || r.Method
 // subject is what a path is about: its last parameter, with the cluster in front of a node.
 func subject(r *http.Request) string {
 	var parts []string
-	for _, name := range []string{"cluster", "node", "key", "gateway", "session"} {
+	for _, name := range []string{"cluster", "node", "key", "gateway", "session", "filter"} {
 		if v, err := url.PathUnescape(r.PathValue(name)); err == nil && v != "" {
 			parts = append(parts, v)
 		}

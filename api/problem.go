@@ -116,6 +116,8 @@ func location(field string) string {
 		return "path.gateway"
 	case "move", "state":
 		return "path.move"
+	case "filter":
+		return "path.filter"
 	case "invite":
 		return "path.invite"
 	case "session":

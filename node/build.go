@@ -196,6 +196,7 @@ func (n *Node) buildAPI(o Options, _ rpc.Mux) (err error) {
 		Upgrader: fleet.Upgrader{Asker: n.peer}, Applications: &n.applications, Commander: n.commands, Moves: n.moves,
 
 		Assessor: n.assessor, Adopter: n.newAdopter(), ClusterChecker: checker{upstream.NewChecker(n.guard), n.newTrial()},
+		ShareTrial:     shareTrial{n.newTrial()},
 		StoredSessions: storedSessions{commander: n.commander, tables: n.tables, locator: n.locator},
 	})
 	return err

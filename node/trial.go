@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/internal/trial"
 )
@@ -23,4 +24,28 @@ func (n *Node) tryChannel(ctx context.Context, c *fsm.Cluster, node fsm.Node) (p
 		}
 	}
 	return problems, err
+}
+
+// shareTrial implements api.ShareTrial.
+type shareTrial struct{ trial trial.Trial }
+
+// TryShare turns each problem into a finding. Only a broker's refusal blocks.
+func (s shareTrial) TryShare(ctx context.Context, share *fsm.PutSharedTopic) (found []client.Finding) {
+	for _, p := range s.trial.TryShare(ctx, s.trial.Tables.Topology(), share) {
+		f := client.Finding{Count: len(p.Members), Unit: "broker", Message: "at " + p.DescribeMembers() + ", " + p.Cause}
+		switch p.Outcome {
+		case trial.ShareRefused:
+			f.Kind, f.Severity, f.Blocks = "share_refused", client.SeverityLoss, true
+			f.Remedy = "give --credential a login that may subscribe and publish on the filter, or choose other --clusters"
+		case trial.ShareOnlyReceives:
+			f.Kind, f.Severity = "share_only_receives", client.SeverityWarning
+			f.Remedy = "enable MQTT 5 there, or choose other --clusters"
+		case trial.ShareUnknown:
+			f.Kind, f.Severity = "share_not_tried", client.SeverityWarning
+			f.Message = "the login could not be tried at " + p.DescribeMembers() + ": " + p.Cause
+			f.Remedy = `the gateways keep trying, and "turnout topic show" has the state`
+		}
+		found = append(found, f)
+	}
+	return found
 }

@@ -1,0 +1,239 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/turnout-mqtt/turnout/api/client"
+)
+
+// How "topic share" waits for the sharing to start.
+const (
+	shareStartPolls = 50
+	shareStartPause = 100 * time.Millisecond
+	shareStartLimit = 10 * time.Second // if the answers are slow
+)
+
+func (a *app) topicCommand() *cobra.Command {
+	return group("topic", "Shared topics: messages that reach subscribers at every broker",
+		a.topicShare(), a.topicList(), a.topicShow(), a.topicUnshare())
+}
+
+func (a *app) topicShare() *cobra.Command {
+	c := &cobra.Command{
+		Use: "share FILTER", Short: "Copy the messages of a topic filter between brokers",
+		Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeSharedTopic,
+		Long: `Copy the messages of a topic filter between brokers, so that they reach subscribers at every member. The members are
+the listed clusters, by default all, and their independent nodes. Put the filter in quotes.
+
+The gateway first logs in at each member and subscribes. If a broker refuses, nothing is stored. A broker that cannot be
+reached is only a warning. The login needs the rights to subscribe and to publish on the filter.
+
+If the filter is shared already, settings without a flag stay as they are, and a stopped sharing starts again.`,
+		Example: `  turnout topic share 'groups/#'
+  turnout topic share 'devices/+/inbox' --clusters west,east --credential file:/run/secrets/share`,
+	}
+	clusters := c.Flags().StringSlice("clusters", nil, "`NAMES` of the clusters to join, or '*' for all, also future ones")
+	credential := c.Flags().String("credential", "",
+		"`REFERENCE` to user:password for the brokers, such as file:PATH; empty: that of each cluster's channel")
+	w := addChangeFlags(c, "also share it although a broker refuses the login or the filter")
+	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
+		spec := client.SharedTopicSpec{Clusters: *clusters}
+		if c.Flags().Changed("clusters") && len(*clusters) == 0 {
+			return usageError("--clusters needs names, or '*' for all")
+		}
+		if c.Flags().Changed("credential") {
+			spec.Credential = credential
+		}
+		return nameFlags(c, a.shareTopic(ctx, cl, w, args[0], spec))
+	})
+}
+
+func (a *app) shareTopic(
+	ctx context.Context, cl *client.Client, w *changeFlags, filter string, spec client.SharedTopicSpec,
+) error {
+	printResult := func(res client.ShareResult, text string) error {
+		if a.output == outputJSON {
+			return a.printJSON(res)
+		}
+		_, err := fmt.Fprintf(a.stdout, text, cell(filter), describeMembers(res))
+		return err
+	}
+	return runChange(ctx, a, w, assessedChange[client.ShareResult]{
+		send:       func(o client.WriteOptions) (client.ShareResult, error) { return cl.ShareTopic(ctx, filter, spec, o) },
+		assessment: func(res client.ShareResult) *client.Assessment { return res.Assessment },
+		printDryRun: func(res client.ShareResult) error {
+			return printResult(res, "topic %s would be shared by %s\nnothing was changed\n")
+		},
+		printResult: func(res client.ShareResult) error {
+			err := printResult(res, "topic %s shared by %s\n")
+			if res.Brokers > 1 { // one broker has nothing to start
+				a.reportShareStart(ctx, cl, filter)
+			}
+			return err
+		},
+	})
+}
+
+// describeMembers names the clusters that a filter joins.
+func describeMembers(res client.ShareResult) string {
+	names := "no cluster yet"
+	if len(res.Clusters) == 1 {
+		names = "cluster " + cell(res.Clusters[0])
+	} else if len(res.Clusters) > 1 {
+		names = "clusters " + strings.Join(cells(res.Clusters), ", ")
+	}
+	return fmt.Sprintf("%s (%s)%s", names, counted(res.Brokers, "broker"), lagging(res.Lagging))
+}
+
+// reportShareStart waits a few seconds for a shared topic to run, and warns if it does not. The write stands either way.
+func (a *app) reportShareStart(ctx context.Context, cl *client.Client, filter string) {
+	ctx, cancel := context.WithTimeout(ctx, shareStartLimit)
+	defer cancel()
+	s, err := cl.SharedTopic(ctx, filter)
+	for range shareStartPolls {
+		if err != nil || s.State != "starting" && s.State != "unknown" {
+			break
+		}
+		time.Sleep(cmp.Or(a.pause, shareStartPause))
+		s, err = cl.SharedTopic(ctx, filter)
+	}
+	text := ""
+	switch problem := findShareProblem(&s); {
+	case err != nil:
+		text = "its state could not be read: " + a.describe(err)
+	case s.State == "running":
+		return
+	case problem == "":
+		text = "its state is still " + s.State
+	default:
+		text = "its state is " + s.State + ": " + problem
+	}
+	fmt.Fprintf(a.stderr, "turnout: topic share: warning: %s; see \"turnout topic show\"\n", oneLine(text))
+}
+
+// findShareProblem returns the problem of a shared topic, or else the first one of a member.
+func findShareProblem(s *client.SharedTopic) string {
+	i := slices.IndexFunc(s.Members, func(m client.SharedTopicMember) bool { return m.Problem != "" })
+	if s.Problem != "" || i < 0 {
+		return s.Problem
+	}
+	return s.Members[i].Name + ": " + s.Members[i].Problem
+}
+
+func describeSharedClusters(names []string) string {
+	if slices.Contains(names, "*") {
+		return "all"
+	}
+	return strings.Join(names, ",")
+}
+
+func (a *app) topicList() *cobra.Command {
+	c := &cobra.Command{Use: "list", Short: "List the shared topics with their states", Args: cobra.NoArgs}
+	return a.readCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {
+		list, err := cl.SharedTopics(ctx)
+		if err != nil {
+			return err
+		}
+		if a.output == outputJSON {
+			return a.printJSON(list)
+		}
+		var rows [][]string
+		for _, s := range list.Items {
+			connected := 0
+			for _, m := range s.Members {
+				if m.Connected {
+					connected++
+				}
+			}
+			rows = append(rows, []string{
+				s.Filter, describeSharedClusters(s.Clusters), s.State, s.Gateway,
+				fmt.Sprintf("%d of %d", connected, len(s.Members)), findShareProblem(&s),
+			})
+		}
+		defer a.warnMissing(ctx, cl, "topic list", list.Missing)
+		return a.printTable("topic list", []string{"FILTER", "CLUSTERS", "STATE", "GATEWAY", "BROKERS", "PROBLEM"}, rows, "GATEWAY")
+	})
+}
+
+func (a *app) topicShow() *cobra.Command {
+	c := &cobra.Command{
+		Use: "show FILTER", Short: "Show a shared topic, and its state at each broker",
+		Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeSharedTopic,
+	}
+	return a.readCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
+		s, err := cl.SharedTopic(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		if a.output == outputJSON {
+			return a.printJSON(s)
+		}
+		if err := a.printFields(sharedTopicFields(&s)); err != nil || len(s.Members) == 0 {
+			return err
+		}
+		var rows [][]string
+		for _, m := range s.Members {
+			rows = append(rows, []string{
+				m.Name, cmp.Or(yes(m.Connected), "no"), number(m.Received), number(m.Sent), number(m.Missed), number(m.Dropped),
+			})
+		}
+		fmt.Fprintln(a.stdout)
+		return a.printTable("topic show", []string{"BROKER", "CONNECTED", "RECEIVED", "SENT", "MISSED", "DROPPED"}, rows)
+	})
+}
+
+// sharedTopicFields has the sentences about members too, because a narrow terminal would cut them off in the table.
+func sharedTopicFields(s *client.SharedTopic) []field {
+	fields := []field{
+		{"filter", s.Filter}, {"clusters", describeSharedClusters(s.Clusters)},
+		{"credential", cmp.Or(s.Credential, "that of each cluster's channel")},
+		{"state", s.State}, {"gateway", s.Gateway}, {"problem", s.Problem},
+	}
+	for _, m := range s.Members {
+		if m.Loss != "" && m.LossTime != nil {
+			m.Loss += ", at " + m.LossTime.UTC().Format(time.RFC3339)
+		}
+		for _, f := range []field{{"problem", m.Problem}, {"warning", m.Warning}, {"last loss", m.Loss}} {
+			if f.value != "" && !strings.Contains(s.Problem, m.Name+": "+f.value) {
+				fields = append(fields, field{f.name, m.Name + ": " + f.value})
+			}
+		}
+	}
+	return fields
+}
+
+func (a *app) topicUnshare() *cobra.Command {
+	c := &cobra.Command{
+		Use: "unshare FILTER", Short: "End the sharing of a filter; copies of retained messages stay at the brokers",
+		Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeSharedTopic,
+	}
+	w := addChangeFlags(c, "")
+	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
+		done := "topic " + cell(args[0]) + " is no longer shared"
+		return a.runWrite(ctx, w, done, func(o client.WriteOptions) (client.WriteResult, error) {
+			return cl.UnshareTopic(ctx, args[0], o)
+		})
+	})
+}
+
+func (a *app) completeSharedTopic(c *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+	if len(args) > 0 {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	return a.completions(c.Context(), func(ctx context.Context, cl *client.Client) (names []candidate, _ error) {
+		list, err := cl.SharedTopics(ctx)
+		for _, s := range list.Items {
+			if printable(s.Filter) {
+				names = append(names, candidate{s.Filter, s.State})
+			}
+		}
+		return names, err
+	})
+}
