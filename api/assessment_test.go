@@ -95,6 +95,8 @@ func TestEachWriteHeedsItsAssessment(t *testing.T) {
 		{method: "PUT", path: "/v1/rules/r", body: rule},
 		{method: "DELETE", path: "/v1/rules/r"},
 		{method: "PUT", path: "/v1/rules", body: `{"items":[` + rule + `]}`},
+		{method: "PUT", path: "/v1/shared-topics/a%2F%23", body: `{}`},
+		{method: "DELETE", path: "/v1/shared-topics/a%2F%23"},
 		{method: "PUT", path: "/v1/policy", body: `{"policy":"weighted"}`},
 		{method: "PATCH", path: "/v1/settings", body: `{"identity":"{username}"}`},
 		{method: "POST", path: "/v1/fleet:apply", body: `{"clusters":{"east":` + east + `}}`},

@@ -104,6 +104,7 @@ func TestAuthMatrix(t *testing.T) {
 				t.Errorf("%s %s asks for role %s only", method, path, op.Role)
 			}
 			admin := strings.HasPrefix(path, "/v1/clusters") || strings.HasPrefix(path, "/v1/policy") || strings.HasPrefix(path, "/v1/rules") || strings.HasPrefix(path, "/v1/settings") || strings.HasPrefix(path, "/v1/gateways")
+			admin = admin || strings.HasPrefix(path, "/v1/shared-topics")
 			if drain := op.OperationID == "patch-node" || op.OperationID == "drain-gateway"; method != "get" && admin && !drain && op.Role != "admin" {
 				t.Errorf("%s %s is not for admins only", method, path)
 			}

@@ -133,7 +133,7 @@ func TestConsistencyIsDocumented(t *testing.T) {
 			}
 		}
 	}
-	if found != 26 {
+	if found != 28 {
 		t.Errorf("%d operations take a consistency", found)
 	}
 }

@@ -40,6 +40,9 @@ var replaceable = map[string]struct {
 		client.PolicyPut{}, "policy cluster",
 		`{"policy":"ask","url":"http://127.0.0.1:1/ask","fallback":"cluster","cluster":"west","timeout_ms":500}`,
 	},
+	"/v1/shared-topics/{filter}": {
+		client.SharedTopicSpec{}, "clusters credential", `{"clusters":["west"],"credential":"env:SHARE"}`,
+	},
 	"/v1/devices/{key}": {client.DevicePut{}, "cluster pin pin_strict blocked close mode per_second", `{"cluster":"west"}`},
 	"/v1/rules/{rule}":  {client.Rule{}, firstRuleFields, `{"cluster":"west"}`},
 	"/v1/rules":         {client.RuleList{}, "items " + firstRuleFields + " version", `{"items":[{"name":"a","cluster":"west"}]}`},

@@ -54,7 +54,7 @@ func (a *app) main(ctx context.Context, args []string) int {
 	defer flushErr()
 	defer flushOut()
 	root := a.rootCommand()
-	root.SetArgs(args)
+	root.SetArgs(renameLeadingURL(root, args))
 	root.SetIn(a.stdin)
 	root.SetOut(a.stdout)
 	root.SetErr(a.stderr)

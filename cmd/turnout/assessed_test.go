@@ -53,6 +53,8 @@ var changeVerbs = []changeVerb{
 	{line: "rule apply FILE", data: "rules: []\n"},
 	{line: "settings set --close-rate 5"},
 	{line: "settings set-identity {username}"},
+	{line: "topic share groups/#"},
+	{line: "topic unshare groups/#"},
 	{line: restoreLine, data: "backup of pump-1"},
 }
 

@@ -151,6 +151,7 @@ func TestConnectionFlags(t *testing.T) {
 			"status -o json", "GET /v1/status [Authorization: Bearer sesame]", ""},
 		{"flag takes the token away", []string{"TURNOUT_URL=" + plain.URL, "TURNOUT_TOKEN_FILE=" + other}, "status -o json --token-file=", "GET /v1/status", ""},
 		{"cluster add has two URLs", []string{"TURNOUT_URL=" + nowhere}, "cluster add x --force --url http://broker --gateway-url " + plain.URL, "PUT /v1/clusters/x", ""},
+		{"--url before the verb is the gateway", []string{"TURNOUT_URL=" + nowhere}, "--url " + plain.URL + " cluster add x --force --url http://127.0.0.1:2", "PUT /v1/clusters/x", ""},
 		{"health needs no token", []string{"TURNOUT_URL=" + plain.URL, "TURNOUT_TOKEN_FILE=/nonexistent"}, "health", "GET /healthz", ""},
 		{"no token file", []string{"TURNOUT_URL=" + plain.URL, "TURNOUT_TOKEN_FILE=/nonexistent"}, "status", "", "read token: open /nonexistent"},
 		{"empty token file", []string{"TURNOUT_URL=" + plain.URL}, "status --token-file " + empty, "", "is empty"},

@@ -87,7 +87,7 @@ func describeMembers(res client.ShareResult) string {
 	if len(res.Clusters) == 1 {
 		names = "cluster " + cell(res.Clusters[0])
 	} else if len(res.Clusters) > 1 {
-		names = "clusters " + strings.Join(cells(res.Clusters), ", ")
+		names = "clusters " + cells(res.Clusters)
 	}
 	return fmt.Sprintf("%s (%s)%s", names, counted(res.Brokers, "broker"), lagging(res.Lagging))
 }
