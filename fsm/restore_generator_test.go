@@ -72,6 +72,13 @@ var commandMakers = map[Kind]struct {
 		id, version := o.pickApplication()
 		return &RemoveApplication{ID: id, IfVersion: version}
 	}},
+	KindPutSharedTopic: {2, func(o operator) Command {
+		return &PutSharedTopic{
+			Filter: o.pickSharedFilter(), Clusters: orZero(o, []ClusterName{o.clusterName()}), Credential: orZero(o, "env:SHARE"),
+		}
+	}},
+	KindRemoveSharedTopic: {1, func(o operator) Command { return &RemoveSharedTopic{Filter: o.pickSharedFilter()} }},
+	KindNoteSharedTopic:   {2, operator.makeNoteSharedTopic},
 	KindSwitchStandby: {2, func(o operator) Command {
 		c := o.pickCluster()
 		return &SwitchStandby{Cluster: c.Name, On: o.oneIn(2), IfVersion: c.Version}
@@ -350,6 +357,25 @@ func (o operator) makePutApplication() Command {
 		}
 	}
 	return &PutApplication{Application: a, IfVersion: version}
+}
+
+func (o operator) pickSharedFilter() string {
+	return pick(o.generator, "groups/#", "groups/+/on", "alarms")
+}
+
+func (o operator) makeNoteSharedTopic() Command {
+	topo, note := o.tables.Topology(), &NoteSharedTopic{Stop: orZero(o, "a loop")}
+	if s := topo.SharedTopic(o.pickSharedFilter()); s != nil {
+		note.ID = s.ID
+		legs := topo.LegsOf(s.Clusters)
+		for _, leg := range legs[:min(len(legs), MaxShareMembers)] {
+			note.Members = append(note.Members, ShareMember{
+				Leg: leg, Filled: o.oneIn(2), Outdated: o.oneIn(2), Missed: o.Uint64N(3), Dropped: o.Uint64N(3),
+				LossMillis: orZero(o, o.pickTime()), Loss: orZero(o, "the broker was down"),
+			})
+		}
+	}
+	return note
 }
 
 func (o operator) makeStartMove() Command {

@@ -152,6 +152,7 @@ type routingState struct {
 	Sessions []sessionState
 
 	Applications []Application
+	SharedTopics map[string]PutSharedTopic // TestRestoreReusesNoIDOfASharedTopic checks the other fields
 }
 
 func routingStateOf(t *Tables) *routingState {
@@ -162,6 +163,10 @@ func routingStateOf(t *Tables) *routingState {
 	}
 	for _, a := range topo.Applications {
 		s.Applications = append(s.Applications, *a.Clone())
+	}
+	s.SharedTopics = map[string]PutSharedTopic{}
+	for _, topic := range topo.SharedTopics {
+		s.SharedTopics[topic.Filter] = PutSharedTopic{topic.Filter, topic.Clusters, topic.Credential}
 	}
 	s.Sessions = listSessionStates(t)
 	for _, shared := range topo.Clusters {

@@ -235,6 +235,11 @@ func slowSum(tb testing.TB, t *Tables) (sum uint64, rows map[ClusterID]int) {
 	if n := len(topo.Applications); n > 0 {
 		head[20] = n
 	}
+	for i, v := range []uint64{uint64(len(topo.SharedTopics)), topo.lastShared} {
+		if v != 0 {
+			head[21+i] = v
+		}
+	}
 	items := []any{head}
 	for _, c := range topo.Clusters {
 		items = append(items, *c)
@@ -244,6 +249,9 @@ func slowSum(tb testing.TB, t *Tables) (sum uint64, rows map[ClusterID]int) {
 	}
 	for _, a := range topo.Applications {
 		items = append(items, *a)
+	}
+	for _, s := range topo.SharedTopics {
+		items = append(items, *s)
 	}
 	if topo.Rules != nil {
 		items = append(items, *topo.Rules)
