@@ -52,6 +52,7 @@ func (t *Tally) reportTopology(ctx context.Context, records func(fsm.ClusterID) 
 		t.report.add(ofDevices(destinationUnknown, "may get another key, and with it another broker and no session",
 			"import the records under the new keys first"), group{count: tables.Len()})
 	}
+	t.reportSharing()
 	t.reportUnrecorded()
 	t.reportConnected(ctx)
 }

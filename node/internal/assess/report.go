@@ -26,6 +26,10 @@ var (
 	channelUntested      = kind{"channel_untested", client.SeverityUnknown}
 	groupTopics          = kind{"group_topics", client.SeverityLoss}
 	groupTopicsUnknown   = kind{"group_topics_unknown", client.SeverityUnknown}
+	sharingEnds          = kind{"sharing_ends", client.SeverityLoss}
+	sharingLeft          = kind{"sharing_left", client.SeverityUnknown}
+	sharingEverything    = kind{"sharing_everything", client.SeverityWarning}
+	tenantsJoined        = kind{"tenants_joined", client.SeverityWarning}
 	devicesRefused       = kind{"devices_refused", client.SeverityLoss}
 	devicesStranded      = kind{"devices_stranded", client.SeverityLoss}
 	destinationUnknown   = kind{"destination_unknown", client.SeverityUnknown}

@@ -284,6 +284,7 @@ func (t *Tally) Finish(ctx context.Context) *client.Assessment {
 	t.reportPins()
 	t.reportSessions(ctx)
 	t.reportTopics()
+	t.reportLeftSharing()
 	t.reportProtocols(ctx)
 	t.reportApplications(ctx)
 	return &client.Assessment{Relocations: t.listRelocations(), Findings: append(t.report.listFindings(), t.predicted...)}

@@ -12,12 +12,13 @@ import (
 )
 
 // A message whose topic is no device topic does not follow a device. It goes where the setting for other topics says,
-// or stays at the broker where a program published it.
+// or stays at the broker where a program published it. From there, only a shared topic takes it further.
 
 // filterKey stands for all devices with the same filters, apart from their own names.
 type filterKey struct {
 	set    uint64
 	stated fsm.ClusterID // whose stated filters complete the set; 0 for a complete one
+	from   fsm.ClusterID
 	to     fsm.Place
 }
 
@@ -80,7 +81,7 @@ func (t *Tally) countTopics(h *fsm.Holding, p *path, count *pathCount) {
 	if !count.seesTopics && t.after.topo.Settings.OtherTopics.Kind == fsm.OtherTopicsAll {
 		return
 	}
-	n, key := &count.topics, filterKey{set: h.FilterSet(), to: p.to.Place}
+	n, key := &count.topics, filterKey{set: h.FilterSet(), from: p.was.Cluster, to: p.to.Place}
 	if t.cutsOffSession(p) {
 		key.to = p.session
 	}
@@ -89,7 +90,7 @@ func (t *Tally) countTopics(h *fsm.Holding, p *path, count *pathCount) {
 	}
 	foreign, cached := t.filters[key]
 	if !cached {
-		foreign = t.findForeign(h.Key, key.to, t.assessor.o.Tables.ListFilters(h, key.stated))
+		foreign = t.findForeign(h.Key, key.from, key.to, t.assessor.o.Tables.ListFilters(h, key.stated))
 		t.filters[key] = foreign
 	}
 	filter, reached := foreign.newly, reaches(t.before.topo, p.was.Cluster) || t.cutsOffSession(p)
@@ -112,12 +113,15 @@ func (t *Tally) countTopics(h *fsm.Holding, p *path, count *pathCount) {
 	}
 }
 
-func (t *Tally) findForeign(key fsm.DeviceKey, to fsm.Place, filters []string) (out foreignFilters) {
+func (t *Tally) findForeign(key fsm.DeviceKey, from fsm.ClusterID, to fsm.Place, filters []string) (out foreignFilters) {
 	for _, filter := range filters {
 		if shared, ok := strings.CutPrefix(filter, "$share/"); ok {
 			_, filter, _ = strings.Cut(shared, "/")
 		}
 		if strings.HasPrefix(filter, "$") || isDeviceTopic(t.after.topo, key, filter) { // brokers answer $ topics themselves
+			continue
+		}
+		if t.staysShared(filter, from, to.Cluster) {
 			continue
 		}
 		if l, ok := t.findLookalike(key, filter); ok {
