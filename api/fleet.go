@@ -12,10 +12,10 @@ import (
 )
 
 func (a *API) registerFleet() {
-	export := read("export-fleet", "/v1/fleet:export", "Export clusters, rules, policy and settings as one document")
+	export := read("export-fleet", "/v1/fleet:export", "Export clusters, rules, policy, settings and shared topics as one document")
 	register(a, RoleRead, export, a.exportFleet)
 	apply := op("apply-fleet", http.MethodPost, "/v1/fleet:apply",
-		"Write the clusters, rules, policy and settings that differ from a document; if it is invalid, nothing is written")
+		"Write the clusters, rules, policy, settings and shared topics that differ from a document; if it is invalid, nothing is written")
 	apply.MaxBodyBytes = fleetfile.MaxBytes
 	register(a, RoleAdmin, apply, a.applyFleet)
 }
@@ -40,7 +40,7 @@ func impliedSpec() client.ClusterSpec {
 func fleetJSON(topo *fsm.Topology) client.Fleet {
 	out := client.Fleet{
 		Clusters: map[string]client.ClusterSpec{}, Rules: []client.Rule{},
-		Policy: policyPutJSON(topo), Settings: settingsPatchJSON(topo),
+		Policy: policyPutJSON(topo), Settings: settingsPatchJSON(topo), SharedTopics: fleetSharedTopicsJSON(topo),
 	}
 	for _, c := range topo.Clusters {
 		out.Clusters[string(c.Name)] = specJSON(&c.Spec)
@@ -80,7 +80,7 @@ type applyFleetInput struct {
 	ForceParam
 	Revision   int  `header:"Turnout-Revision" minimum:"1" doc:"Fields of later revisions of the API stay as they are"`
 	DryRun     bool `query:"dry_run" doc:"true: change nothing, and return the differences"`
-	Prune      bool `query:"prune" doc:"true: remove the clusters, static nodes and rules that a given section lacks"`
+	Prune      bool `query:"prune" doc:"true: remove the clusters, static nodes, rules and shared topics that a given section lacks"`
 	ChangeRing bool `query:"change_ring" doc:"true: also replace the ring that a rebalance gives a cluster"`
 	Body       client.Fleet
 	rawRequest
@@ -130,6 +130,7 @@ func (a *API) applyFleet(ctx context.Context, in *applyFleetInput) (*answer[clie
 }
 
 // commitSteps proposes the steps of a plan. Each is refused if somebody else has changed its record since the plan.
+// Shared topics have no version, so the last write wins.
 func (a *API) commitSteps(ctx context.Context, plan *fleetPlan) (index uint64, _ *problem) {
 	before, steps := plan.before, plan.steps
 	settingsVersion := before.Settings.Version

@@ -34,11 +34,12 @@ type fleetPlan struct {
 }
 
 // planFleet returns the steps that change something, in an order that the tables accept. Devices connect meanwhile, so
-// the identity comes before anything that records one, and the rules come before the policy.
+// the identity comes before anything that records one, and the rules come before the policy. Shared topics come
+// before the clusters, so that a new cluster does not briefly join a topic that the document narrows or prunes.
 func (a *API) planFleet(ctx context.Context, in *applyFleetInput) (*fleetPlan, *problem) {
 	f := &fleetPlan{api: a, in: in, revision: cmp.Or(in.Revision, client.Revision), stage: a.tables.Rehearse()}
 	f.before = f.stage.Topology()
-	if p := cmp.Or(f.addSettings(), f.addClusters(ctx)); p != nil {
+	if p := cmp.Or(f.addSettings(), f.addSharedTopics(), f.addClusters(ctx)); p != nil {
 		return nil, p
 	}
 	f.addRules()

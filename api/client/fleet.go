@@ -13,6 +13,15 @@ type Fleet struct {
 	Rules    []Rule                 `json:"rules,omitzero" nullable:"false" doc:"Routing rules in their order"`
 	Policy   *PolicyPut             `json:"policy,omitempty" doc:"For unknown devices"`
 	Settings *SettingsPatch         `json:"settings,omitempty" doc:"A field that is left out stays as it is"`
+
+	SharedTopics []FleetSharedTopic `json:"shared_topics,omitzero" nullable:"false" doc:"Topic filters whose messages cross between brokers"`
+}
+
+// FleetSharedTopic is what an operator decides about a shared topic.
+type FleetSharedTopic struct {
+	Filter     string   `json:"filter"`
+	Clusters   []string `json:"clusters,omitempty" nullable:"false" doc:"Names of the clusters that it joins; default: * for all"`
+	Credential string   `json:"credential,omitempty" doc:"Reference to the login at the brokers; default: that of each cluster's channel"`
 }
 
 // Actions of a FleetChange.
@@ -25,7 +34,7 @@ const (
 // FleetChange is the difference in one object.
 type FleetChange struct {
 	Action string       `json:"action" enum:"add,update,remove"`
-	Kind   string       `json:"kind" enum:"cluster,rule,rules,policy,settings" doc:"rules: their order"`
+	Kind   string       `json:"kind" enum:"cluster,rule,rules,policy,settings,shared_topic" doc:"rules: their order"`
 	Name   string       `json:"name,omitempty"`
 	Fields []FleetField `json:"fields,omitempty"`
 }
@@ -40,7 +49,7 @@ type FleetField struct {
 // FleetResult is what applying a Fleet did, or would do.
 type FleetResult struct {
 	Changes  []FleetChange `json:"changes" nullable:"false"`
-	Kept     []string      `json:"kept,omitempty" doc:"Clusters, nodes and rules that prune=true would remove"`
+	Kept     []string      `json:"kept,omitempty" doc:"Clusters, nodes, rules and shared topics that prune=true would remove"`
 	Warnings []string      `json:"warnings,omitempty"`
 	Devices  *RuleForecast `json:"devices,omitempty" doc:"With dry_run, if rules change: their effect on devices"`
 	Index    uint64        `json:"index,omitempty" doc:"Raft index of the last write; missing if nothing was written"`
@@ -52,7 +61,7 @@ type FleetResult struct {
 // ApplyOptions say how to apply a Fleet.
 type ApplyOptions struct {
 	DryRun bool // change nothing
-	Prune  bool // remove the clusters, static nodes and rules that a given section does not have
+	Prune  bool // remove the clusters, static nodes, rules and shared topics that a given section does not have
 	Force  bool // store rules although one of them could never apply, and apply although a finding blocks it
 	// ChangeRing also replaces the ring that a rebalance gives a cluster. Otherwise that ring stays, with a warning.
 	ChangeRing bool

@@ -28,7 +28,20 @@ func Diff(old, next client.Fleet, defaults client.ClusterSpec) []client.FleetCha
 		changes = appendUpdate(changes, "rules", "", map[string]any{"order": oldOrder}, map[string]any{"order": nextOrder})
 	}
 	changes = appendUpdate(changes, "policy", "", old.Policy, next.Policy)
-	return appendUpdate(changes, "settings", "", old.Settings, next.Settings)
+	changes = appendUpdate(changes, "settings", "", old.Settings, next.Settings)
+	return diffObjects(changes, "shared_topic", indexSharedTopics(old.SharedTopics), indexSharedTopics(next.SharedTopics))
+}
+
+// indexSharedTopics returns the other fields of shared topics by their filters.
+func indexSharedTopics(topics []client.FleetSharedTopic) map[string]map[string]any {
+	byFilter := map[string]map[string]any{}
+	for _, s := range topics {
+		byFilter[s.Filter] = map[string]any{"clusters": s.Clusters}
+		if s.Credential != "" {
+			byFilter[s.Filter]["credential"] = s.Credential
+		}
+	}
+	return byFilter
 }
 
 // indexRules returns rules by their names, which it takes out of them.

@@ -1,5 +1,5 @@
-// Package fleetfile reads, writes and compares fleet.yaml: the clusters, rules, policy and settings of a cluster of
-// gateways. Its keys are the JSON names of [client.Fleet], so a new field of the admin API needs no code here.
+// Package fleetfile reads, writes and compares fleet.yaml: the clusters, rules, policy, settings and shared topics of a
+// cluster of gateways. Its keys are the JSON names of [client.Fleet], so a new field of the admin API needs no code here.
 //
 // It refuses what YAML would read differently from how it looks. Gateways decide whether the values are valid.
 package fleetfile
@@ -47,15 +47,21 @@ func Read(in io.Reader) (*File, error) {
 		missing bool
 	}{
 		{"rules", f.Fleet.Rules == nil},
+		{"shared_topics", f.Fleet.SharedTopics == nil},
 		{"settings.device_topics", f.Fleet.Settings == nil || f.Fleet.Settings.DeviceTopics == nil},
 	} {
 		if f.places[list.key] > 0 && list.missing {
 			return nil, f.newProblem(list.key, "has no value; write [] for none, or leave it out to keep what is stored")
 		}
 	}
+	for i, s := range f.Fleet.SharedTopics {
+		if key := fmt.Sprintf("shared_topics[%d].clusters", i); f.places[key] > 0 && len(s.Clusters) == 0 {
+			return nil, f.newProblem(key, `is empty, which would join all clusters; name some, or write ["*"]`)
+		}
+	}
 	switch {
 	case reflect.ValueOf(f.Fleet).IsZero():
-		return nil, errors.New("the file has none of clusters, rules, policy and settings")
+		return nil, errors.New("the file has none of clusters, rules, policy, settings and shared_topics")
 	case f.Fleet.Settings != nil && f.Fleet.Settings.Force:
 		return nil, f.newProblem("settings.force", "does not belong in a file; use --change-identity")
 	}
@@ -83,7 +89,7 @@ func (f *File) newProblem(key, text string) error {
 	return &yamlfile.Problem{Line: f.places.Find(key), Text: key + " " + text}
 }
 
-// MissingValues names the keys that protect or locate a cluster, and that the file leaves blank.
+// MissingValues names the keys that protect or locate a cluster or a shared topic, and that the file leaves blank.
 func (f *File) MissingValues() (out []string) {
 	for _, name := range slices.Sorted(maps.Keys(f.Fleet.Clusters)) {
 		spec := f.Fleet.Clusters[name]
@@ -98,6 +104,11 @@ func (f *File) MissingValues() (out []string) {
 			if key := "clusters." + name + "." + field; f.places[key] > 0 && strings.TrimSpace(values[field]) == "" {
 				out = append(out, f.newProblem(key, "has no value, so its default applies; give it a value or remove it").Error())
 			}
+		}
+	}
+	for i, s := range f.Fleet.SharedTopics {
+		if key := fmt.Sprintf("shared_topics[%d].credential", i); f.places[key] > 0 && s.Credential == "" {
+			out = append(out, f.newProblem(key, "has no value, so its default applies; give it a value or remove it").Error())
 		}
 	}
 	return out

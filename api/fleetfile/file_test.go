@@ -31,6 +31,10 @@ func TestFilesThatWouldBeMisread(t *testing.T) {
 		"rules: []\n---\nclusters: {}\n":               "more than one",
 		"rules: [{match: {username: ''}}]":             "every device",
 		"rules: [{match: {username: 'Za\u0308hler'}}]": "decomposed",
+		"shared_topics:\n":                             "shared_topics has no value",
+		"shared_topics: [{filter: a, clusters: []}]":   "would join all clusters",
+		"shared_topics:\n- filter: a\n  clusters:\n":   "line 3",
+		"shared_topics:\n- filter: #\n":                "line 2",
 	} {
 		file, err := Read(strings.NewReader(text))
 		if err == nil {

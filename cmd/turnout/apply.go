@@ -19,8 +19,8 @@ import (
 func (a *app) exportCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "export", Short: "Print clusters, rules, policy and settings as a file for apply", Args: cobra.NoArgs,
-		Long: `Print clusters, rules, policy and settings as YAML that turnout apply reads. Credentials appear as references,
-never as secrets. For devices use turnout device export.`,
+		Long: `Print clusters, rules, policy, settings and shared topics as YAML that turnout apply reads. Credentials appear
+as references, never as secrets. For devices use turnout device export.`,
 		Example: "  turnout export > fleet.yaml",
 	}
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {
@@ -46,11 +46,11 @@ func fetchFleet(ctx context.Context, cl *client.Client) (client.Fleet, error) {
 func (a *app) applyCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "apply -f FILE", Short: "Make clusters, rules, policy and settings match a file", Args: cobra.NoArgs,
-		Long: `Make clusters, rules, policy and settings match a YAML or JSON file, and print the differences.
+		Long: `Make clusters, rules, policy, settings and shared topics match a YAML or JSON file, and print the differences.
 
 The whole file is checked first: if anything is invalid, nothing is written. A second run changes nothing. Sections and
 settings that the file leaves out stay as they are. A cluster's fields that it leaves out get their defaults. Clusters,
-static nodes and rules are removed only with --prune.`,
+static nodes, rules and shared topics are removed only with --prune.`,
 		Example: `  turnout export > fleet.yaml
   turnout apply -f fleet.yaml --dry-run
   turnout apply -f fleet.yaml --prune`,
@@ -58,7 +58,7 @@ static nodes and rules are removed only with --prune.`,
 	var o client.ApplyOptions
 	f := c.Flags()
 	names := f.StringArrayP("file", "f", nil, "the `FILE` to apply; - is standard input")
-	f.BoolVar(&o.Prune, "prune", false, "remove the clusters, static nodes and rules that the file's sections lack")
+	f.BoolVar(&o.Prune, "prune", false, "remove the clusters, static nodes, rules and shared topics that the file's sections lack")
 	f.BoolVar(&o.ChangeRing, "change-ring", false, "also replace the ring that a rebalance gives a cluster")
 	changeIdentity := f.Bool("change-identity", false, "change the identity template although devices are recorded")
 	w := addChangeFlags(c, "also store clusters without testing them, and rules that look like mistakes")
