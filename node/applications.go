@@ -38,7 +38,7 @@ func (n *Node) buildApplications(o Options, mux rpc.Mux) (err error) {
 	}
 	maps.Copy(mux, n.applications.Calls())
 	maps.Copy(mux, fleet.ServeClaims(n.listeners.AnswerClaim))
-	return nil
+	return n.buildSharing(o, mux)
 }
 
 // isConnectedAt asks the management API of a cluster, if it has one that can tell.
@@ -144,6 +144,11 @@ func (n *Node) startApplicationDuties(ctx context.Context) {
 	n.wg.Go(func() {
 		if n.awaitParts(ctx) == nil {
 			n.applications.WatchRemovedNodes(ctx)
+		}
+	})
+	n.wg.Go(func() {
+		if n.awaitParts(ctx) == nil {
+			n.sharing.Run(ctx)
 		}
 	})
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/internal/duty"
 	"github.com/turnout-mqtt/turnout/node/internal/legacy"
 	"github.com/turnout-mqtt/turnout/node/internal/locator"
+	"github.com/turnout-mqtt/turnout/node/internal/sharing"
 	"github.com/turnout-mqtt/turnout/node/ledger"
 	"github.com/turnout-mqtt/turnout/node/locate"
 	"github.com/turnout-mqtt/turnout/node/moves"
@@ -79,6 +80,7 @@ type Node struct {
 	directory *directory.Directory
 	router    *locate.Router
 	listeners *application.Server
+	sharing   *sharing.Carrier
 	webhook   *webhook.Webhook
 	registry  *registry.Registry
 	devices   entrance

@@ -57,6 +57,7 @@ func (n *Node) closeParts(ctx context.Context) error {
 		if n.serving.Load() {
 			n.releaseDevices(ctx)
 		}
+		n.sharing.Pause() // after the devices, for their wills
 		applications, cancel := context.WithTimeout(ctx, goodbyeShare/2)
 		defer cancel()
 		n.listeners.Close(applications) // after the devices, to hear their last messages

@@ -173,6 +173,7 @@ func (o *outgoing) rollBack(ctx context.Context) {
 		n.resumeParts()
 	}
 	n.upgrader.applicationGate.Resume()
+	n.sharing.Resume()
 }
 
 // retryStep does not give up before the gateway stops: it still serves its sessions, which an exit would end.

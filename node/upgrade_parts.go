@@ -90,6 +90,7 @@ func (n *Node) disconnectApplications(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, goodbyeShare/2)
 	defer cancel()
 	n.listeners.DisconnectAll(ctx)
+	n.sharing.Pause()
 }
 
 func (n *Node) isAnyGatewayUpgrading() bool {

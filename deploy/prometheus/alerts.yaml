@@ -499,6 +499,28 @@ groups:
           summary: "{{ $labels.instance }} has dropped messages to or from an application"
           description: "They will never arrive, and their senders do not know. turnout application list has the cause."
           runbook: docs/alerts.md#turnoutapplicationdropped
+      - alert: TurnoutSharedTopicMember
+        expr: turnout_alarm{alarm="shared_topic_member"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Messages of a shared topic do not cross at a broker"
+          description: "turnout topic show has the cause."
+          runbook: docs/alerts.md#turnoutsharedtopicmember
+      - alert: TurnoutSharedTopicLoss
+        expr: turnout_alarm{alarm="shared_topic_loss"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "A shared topic has lost messages"
+          description: "Their senders do not know. turnout topic show counts them."
+          runbook: docs/alerts.md#turnoutsharedtopicloss
+      - alert: TurnoutSharedTopicStopped
+        expr: turnout_alarm{alarm="shared_topic_stopped"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "A shared topic is stopped"
+          description: "A bridge between its brokers repeats messages. Remove it, then share the topic again."
+          runbook: docs/alerts.md#turnoutsharedtopicstopped
       - alert: TurnoutApplicationAway
         expr: turnout_alarm{alarm="application_away"} == 1
         labels: {severity: warning}

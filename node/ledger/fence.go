@@ -43,6 +43,7 @@ type Fence struct {
 	tables   *fsm.Tables
 	handOver atomic.Pointer[transit.Link] // nil unless an upgrade runs
 	keeps    atomic.Pointer[func(fsm.Place) bool]
+	flush    atomic.Pointer[func(context.Context) bool]
 	stalls   stallGuard
 
 	mu       sync.Mutex // guards the rest
@@ -74,12 +75,20 @@ func NewFence(tables *fsm.Tables) *Fence {
 // others have taken it. A device that has left that broker may have subscribed too late at its new one.
 func (f *Fence) WatchGroups(keeps func(fsm.Place) bool) { f.keeps.Store(&keeps) }
 
-// listKeeping returns the positions of the orders whose devices have a session that waits for such a message.
-func (f *Fence) listKeeping(orders []order) (positions []int) {
+// WatchShares gives the fence a function that waits for the messages of shared topics that brokers have accepted so far,
+// and reports whether they have crossed. One that has not may have missed the device's subscription at its new broker.
+func (f *Fence) WatchShares(flush func(context.Context) bool) { f.flush.Store(&flush) }
+
+// listKeeping returns the positions of the orders whose devices have a session that waits for such messages.
+func (f *Fence) listKeeping(ctx context.Context, orders []order) (positions []int) {
+	hasCrossed := sync.OnceValue(func() bool {
+		flush := f.flush.Load()
+		return flush == nil || (*flush)(ctx)
+	})
 	keeps, answers := f.keeps.Load(), map[fsm.Place]bool{}
 	isOwed := func(l fsm.LeftPlace) bool {
 		if _, asked := answers[l.Place]; !asked && l.Outcome.Waiting() {
-			answers[l.Place] = (*keeps)(l.Place)
+			answers[l.Place] = (*keeps)(l.Place) || !hasCrossed()
 		}
 		return l.Outcome.Waiting() && answers[l.Place]
 	}
@@ -164,7 +173,7 @@ func (f *Fence) applyOrders(ctx context.Context, orders []order) (reply fenceRep
 			reply.Busy = append(reply.Busy, i)
 		}
 	}
-	reply.Keeping = f.listKeeping(orders)
+	reply.Keeping = f.listKeeping(ctx, orders)
 	return reply
 }
 

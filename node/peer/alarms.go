@@ -55,6 +55,10 @@ const (
 	AlarmApplicationRefused = "application_refused" // this gateway has refused a message or filter of an application
 	AlarmApplicationDropped = "application_dropped" // it has taken a message to or from an application, and dropped it
 
+	AlarmShareMember  = "shared_topic_member"  // messages of a shared topic do not cross at one of its brokers
+	AlarmShareLoss    = "shared_topic_loss"    // a shared topic has lately lost messages
+	AlarmShareStopped = "shared_topic_stopped" // a gateway has stopped a shared topic because of a loop
+
 	// Only the leader raises these.
 	AlarmApplicationAway  = "application_away"  // a cluster lacks the subscriptions of an absent application
 	AlarmApplicationReach = "application_reach" // devices went to a cluster that an application does not list

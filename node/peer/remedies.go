@@ -42,6 +42,10 @@ var remedies = map[string]string{
 	AlarmApplicationRefused: "Apply the remedy that the alarm names, or change the application; turnout application list has all refusals.",
 	AlarmApplicationDropped: "Apply the remedy that the alarm names, then send the messages again; turnout application list has all drops.",
 
+	AlarmShareMember:  "Repair the broker or its access rules; turnout topic show has the cause for each member.",
+	AlarmShareLoss:    "turnout topic show counts the lost messages. Retained values return by themselves; send others again.",
+	AlarmShareStopped: "Remove the topic from your bridge between the brokers, then run turnout topic share again.",
+
 	AlarmRegistry: "Check that the registry runs, and that this gateway has registry.secret_file and may reach its address.",
 
 	AlarmClusterDown:      "Start the brokers or repair the network to them; turnout cluster show has the causes.",

@@ -29,6 +29,7 @@ type queueProbe struct {
 	// recent and overdue are the values of received at the last two regular pings.
 	recent, overdue uint64
 
+	proofs    uint64    // how often no queue was left
 	proofsDue int       // pings that must still find room in the window
 	doubted   time.Time // since when proofs are due; zero if the link has never been without a queue
 	wake      chan struct{}
@@ -60,7 +61,10 @@ func (k *link) countProofs() int {
 }
 
 // countMessage notes a message that needs an acknowledgement. The caller holds the session's lock.
-func (k *link) countMessage() {
+func (k *link) countMessage(id uint16) {
+	if sh := k.session.share; sh != nil {
+		sh.watchQueue(k, id)
+	}
 	p := &k.probe
 	if p.received++; p.received-p.acked >= p.window {
 		// Mosquitto oversteps the Receive Maximum, but not all the time.
@@ -105,7 +109,10 @@ func (k *link) handlePingResponse() {
 	switch p.pings = max(0, p.pings-1); {
 	case p.pings > 0 || p.proofsDue == 0:
 	case p.received-p.ackedAtPing < p.window:
-		p.proofsDue--
+		if p.proofsDue--; p.proofsDue == 0 {
+			p.proofs++
+			k.session.changed.Broadcast()
+		}
 	default:
 		p.proofsDue = k.countProofs()
 	}

@@ -106,6 +106,9 @@ func chooseBrokerClientID(own Claim, others []Claim) (id string) {
 
 // compareClaims ends the older instances, or this one, and reports whether a newer one exists.
 func (s *session) compareClaims(ctx context.Context) (superseded bool) {
+	if s.share != nil {
+		return false // gateways agree among themselves on who carries it
+	}
 	own := s.readClaim()
 	for _, other := range s.exchangeClaims(ctx, own) {
 		switch {

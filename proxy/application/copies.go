@@ -2,7 +2,6 @@ package application
 
 import (
 	"cmp"
-	"fmt"
 	"hash/crc32"
 	"slices"
 	"strconv"
@@ -36,11 +35,13 @@ func sumContent(topic, payload []byte) string {
 }
 
 func (m mark) addTo(p *packet.Publish) {
-	text := strconv.FormatInt(m.sent.UnixMicro(), 36) + " " + sumContent(p.Topic, p.Payload)
+	text := append(strconv.AppendInt(make([]byte, 0, 64), m.sent.UnixMicro(), 36), ' ')
+	text = append(text, sumContent(p.Topic, p.Payload)...)
 	for _, leg := range m.earlier {
-		text += fmt.Sprintf(" %s.%s", strconv.FormatUint(uint64(leg.Cluster), 36), strconv.FormatUint(uint64(leg.Node), 36))
+		text = strconv.AppendUint(append(text, ' '), uint64(leg.Cluster), 36)
+		text = strconv.AppendUint(append(text, '.'), uint64(leg.Node), 36)
 	}
-	p.AddUserProperty(markName, text)
+	p.AddUserProperty(markName, string(text))
 }
 
 // cutMark removes the mark of a message, and returns it if it was made for this message.
@@ -129,17 +130,28 @@ func (l *leg) markWill(will *mqtt.Will) {
 func (l *leg) isCopy(p *packet.Publish) bool {
 	s := l.session
 	m, marked := cutMark(p)
+	if p.Retain && findShare(s.srv.opts.Tables.Topology(), p.Topic) != nil {
+		return l.isRepeatedValue(p)
+	}
 	if !marked {
 		return false
 	}
 	if p.Retain { // the earlier brokers may have lost their values, so only one that has arrived counts
-		seen, source := &s.inbound.retained, uint64(l.place.Cluster)<<32|uint64(l.place.Node)
+		seen, source := &s.inbound.retained, l.encodePlace()
 		return seen.count(seen.hash(p)^uint64(m.sent.UnixMicro()), []uint64{source}, len(s.legs)) || l.hasNewerValue(p, m.sent)
 	}
+	return l.hearsEarlier(p.Topic, m)
+}
+
+func (l *leg) encodePlace() uint64 { return uint64(l.place.Cluster)<<32 | uint64(l.place.Node) }
+
+// hearsEarlier reports whether the application gets one of the copies that a mark names.
+func (l *leg) hearsEarlier(topic []byte, m mark) bool {
+	s := l.session
 	return slices.ContainsFunc(m.earlier, func(place fsm.Leg) bool {
 		other := s.findLeg(place)
 		// Most brokers without MQTT 5 grant a $share filter and deliver nothing for it.
-		return other != nil && other != l && other.hasHeard(m.sent) && (other.link.shares || !s.hasFilter(p.Topic, isShared))
+		return other != nil && other != l && other.hasHeard(m.sent) && (other.link.shares || !s.hasFilter(topic, isShared))
 	})
 }
 

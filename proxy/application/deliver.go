@@ -98,7 +98,7 @@ func (k *link) readPublish(h packet.Header) error {
 		return err
 	}
 	if p.QoS > 0 {
-		k.countMessage()
+		k.countMessage(p.ID)
 	}
 	if k.matchFilters(&p); k.isOverlap(&p) {
 		l.chargeInbox(-cost)
@@ -122,7 +122,7 @@ func (l *leg) isBusy() bool {
 	if l.unacked >= backlog {
 		l.backlogged = time.Now()
 	}
-	return l.session.outbound.open == 0 && time.Since(l.backlogged) < busyTime
+	return l.session.share == nil && l.session.outbound.open == 0 && time.Since(l.backlogged) < busyTime
 }
 
 // isBusy reports whether the application owes PUBACKs to busy legs, and to no others. The caller holds s.mu.
@@ -137,7 +137,7 @@ func (k *link) skipPublish(h packet.Header) (packet.Publish, error) {
 	p, err := packet.SkipPublish(k.in, h)
 	k.session.mu.Lock()
 	if err == nil && p.QoS > 0 {
-		k.countMessage()
+		k.countMessage(p.ID)
 	}
 	return p, err
 }
@@ -146,7 +146,7 @@ func (k *link) skipPublish(h packet.Header) (packet.Publish, error) {
 // the broker's window for good.
 func (k *link) dropOversized(p *packet.Publish, size int, limit string) {
 	k.leg.warning = fmt.Sprintf("dropped a message of %d bytes on %.128q: it exceeds %s", size, p.Topic, limit)
-	k.session.noteDrop(reasonTooLarge, k.leg.warning)
+	k.noteDrop(reasonTooLarge, k.leg.warning)
 	receipt{k, p.ID, p.QoS}.send()
 }
 
@@ -192,8 +192,17 @@ func (s *session) deliverMessages() {
 // deliverNext passes on the oldest message of a leg, unless it has to wait.
 func (l *leg) deliverNext() bool {
 	s, next := l.session, l.inbox.first()
+	if s.share != nil {
+		return s.share.forwardNext(l)
+	}
 	if next.QoS > 0 && next.link.resent {
 		l.chargeInbox(-l.inbox.pop().cost)
+		return true
+	}
+	if next.link != l.heldBack && l.isSharedCopy(next.Publish) {
+		d := l.inbox.pop()
+		l.chargeInbox(-d.cost)
+		receipt{d.link, d.ID, d.QoS}.send()
 		return true
 	}
 	var id uint16

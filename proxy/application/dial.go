@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"net"
 	"net/netip"
 	"slices"
 	"time"
@@ -127,9 +128,21 @@ func (d *dialer) deleteEndedSession(k *link) {
 	}
 }
 
-func (d *dialer) buildConnect(v mqtt.Version, clean bool) []byte {
+// dialNode returns a connection, and a CONNECT with the login for it.
+func (d *dialer) dialNode(ctx context.Context, c *fsm.Cluster, n fsm.Node) (net.Conn, mqtt.Connect, error) {
 	s := d.leg.session
-	c := s.connect
+	if s.share != nil {
+		conn, login, err := s.share.opts.Dial(ctx, c, n, s.share.topic.Credential)
+		login.ReceiveMaximum = s.connect.ReceiveMaximum
+		return conn, login, err
+	}
+	local, _ := netip.ParseAddrPort(s.client.LocalAddr().String())
+	conn, err := s.srv.opts.Dial(ctx, c, n, proxyheader.Append(nil, s.client.Remote, local, s.client.TLS))
+	return conn, s.connect, err
+}
+
+func (d *dialer) buildConnect(c mqtt.Connect, v mqtt.Version, clean bool) []byte {
+	s := d.leg.session
 	c.Version, c.Bridge, c.CleanStart, c.KeepAlive = v, false, clean, legKeepAlive
 	c.ClientID = []byte(cmp.Or(s.readClaim().BrokerClientID, s.key.ClientID))
 	c.HasWill, c.Will.QoS = d.leg.carriesWill(), min(c.Will.QoS, 1)
@@ -146,9 +159,7 @@ func (d *dialer) buildConnect(v mqtt.Version, clean bool) []byte {
 func (d *dialer) shakeHands(
 	ctx context.Context, c *fsm.Cluster, n fsm.Node, v mqtt.Version, clean bool,
 ) (*link, error) {
-	s := d.leg.session
-	local, _ := netip.ParseAddrPort(s.client.LocalAddr().String())
-	conn, err := s.srv.opts.Dial(ctx, c, n, proxyheader.Append(nil, s.client.Remote, local, s.client.TLS))
+	conn, login, err := d.dialNode(ctx, c, n)
 	if err != nil {
 		return nil, err
 	}
@@ -159,7 +170,7 @@ func (d *dialer) shakeHands(
 		_ = conn.Close()
 	})
 	var connack mqtt.Connack
-	if _, err = conn.Write(d.buildConnect(v, clean)); err == nil {
+	if _, err = conn.Write(d.buildConnect(login, v, clean)); err == nil {
 		connack, err = readConnack(k.in, v)
 	}
 	if !keep() {

@@ -17,6 +17,7 @@
 //	subscribe.go           subscriptions on all legs
 //	filters.go             the set of filters
 //	bridge.go              Mosquitto bridges
+//	share*.go              shared topics: a session without a client, whose messages go to its other legs
 //	record.go, claim.go    the replicated part of a session; takeover
 //
 // DESIGN.md has the reasons, the locks and the invariants.

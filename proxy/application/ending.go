@@ -129,6 +129,7 @@ func (s *session) placeWill() {
 	if done != nil {
 		done()
 	}
+	places, err = s.enterShare(s.connect.Will.Topic, places, err)
 	topology := s.srv.opts.Tables.Topology()
 	if all := topology.LegsOf(s.listener.Clusters); err != nil && len(all) > 0 {
 		first := max(0, slices.IndexFunc(all, func(p fsm.Leg) bool { return !isWrittenOff(topology, p) }))

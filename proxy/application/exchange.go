@@ -46,6 +46,8 @@ func (k *link) hasSubscriptionIDs() bool {
 func (k *link) subscribe(f fsm.ApplicationFilter) *exchange {
 	e := &exchange{link: k, kind: mqtt.SUBSCRIBE, text: f.Filter}
 	switch _, shared := packet.CutShare(f.Filter); {
+	case k.session.share != nil && k.version != mqtt.V5: // without No Local and marks, each copy would come back
+		k.settleExchange(e, f.QoS)
 	case shared && isOff(k.offers.SharedSubAvailable):
 		k.settleExchange(e, packet.CodeSharedUnsupported)
 	case strings.ContainsAny(f.Filter, "+#") && isOff(k.offers.WildcardSubAvailable):

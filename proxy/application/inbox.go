@@ -76,7 +76,7 @@ func (k *link) shedPublish(h packet.Header) error {
 	p, err := k.skipPublish(h)
 	if k.shedding = k.shedding || p.QoS > 0; err == nil && p.QoS == 0 {
 		text := fmt.Sprintf("dropped a message with QoS 0 on %.128q: the application is too far behind", p.Topic)
-		k.session.noteDrop(reasonOverflow, text)
+		k.noteDrop(reasonOverflow, text)
 	}
 	return err
 }

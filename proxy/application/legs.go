@@ -101,6 +101,9 @@ func (s *session) updateLegs(t *fsm.Topology) {
 			l = s.addLeg(planned)
 			l.owesClean = s.connect.CleanStart && !s.accepted
 			l.collects = s.resumed && !s.accepted && t.MayQueue(s.record.known, l.place)
+			if s.share != nil {
+				s.share.addMember(l)
+			}
 		}
 	}
 	s.resizeRanges()
@@ -180,11 +183,15 @@ func (l *leg) noteFailure(err error, wasAccepted bool) (refused bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.accepted && s.ctx.Err() == nil && l.failure != err.Error() && s.srv.logRate.Allow() {
-		s.log.Warn("application misses a broker", "broker", l.name, "error", err)
+		event := "application misses a broker"
+		if s.share != nil {
+			event = "shared topic misses a broker"
+		}
+		s.log.Warn(event, "broker", l.name, "error", err)
 	}
 	l.tried, l.failure = true, err.Error()
 	l.releaseHeldBack(false) // the session may never be resumed
-	if l.refusal, refused = errors.AsType[*refusal](err); refused && wasAccepted {
+	if l.refusal, refused = errors.AsType[*refusal](err); refused && wasAccepted && s.share == nil {
 		// Only the application can bring a new token.
 		s.end(&ending{"credentials", mqtt.CodeNotAuthorized, l.name + ": " + l.failure})
 	}

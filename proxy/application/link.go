@@ -152,7 +152,10 @@ func (k *link) attach() {
 	// Mosquitto 2.0.11 keeps a session through a restart, but not its $share filters.
 	kept := l.subscribed && k.sessionPresent && !(s.accepted && s.subs.anyShared)
 	l.deaf = l.deaf || (s.resumed || s.accepted) && !kept
-	if l.subscribed && !k.sessionPresent && len(s.subs.filters) > 0 {
+	if s.share != nil {
+		s.share.noteLink(k)
+		l.subscribed = kept
+	} else if l.subscribed && !k.sessionPresent && len(s.subs.filters) > 0 {
 		now := time.Now().UTC().Format(time.RFC3339)
 		l.warning = "the broker had no session at " + now + "; messages may be missing"
 		s.srv.metrics.gaps.WithLabelValues(s.listener.Name).Inc()
@@ -191,6 +194,8 @@ func (k *link) detach(why error) {
 		e.lost = true
 	}
 	switch {
+	case s.share != nil:
+		k.out.buffer = s.share.appendFarewell(k.out.buffer, k)
 	case s.legsCtx.Err() == nil || l.retired:
 		k.out.buffer = append(k.out.buffer, mqtt.ClientDisconnect(k.version)...)
 	case s.farewell.Code == mqtt.CodeSuccess || s.findEnding() == endDisconnect:

@@ -57,7 +57,7 @@ func (k *link) hasStalled() bool {
 // checkOrigin notices a topic of a device that comes from two legs, of which one is behind. The caller holds s.mu.
 func (l *leg) checkOrigin(p *packet.Publish) {
 	s, seen := l.session, &l.session.inbound.origins
-	if s.expiry == 0 || p.QoS == 0 || p.Retain || isMarked(*p) {
+	if s.expiry == 0 || s.share != nil || p.QoS == 0 || p.Retain || isMarked(*p) {
 		return
 	}
 	if !slices.ContainsFunc(s.legs, (*leg).isBehind) {
@@ -72,7 +72,8 @@ func (l *leg) checkOrigin(p *packet.Publish) {
 	if other != nil || len(seen.legs) < maxOrigins {
 		seen.legs[topic] = l
 	}
-	if other != nil && other != l && (l.isBehind() || other.isBehind()) && s.srv.opts.Router.DeviceKey(string(p.Topic)) != "" {
+	if other != nil && other != l && (l.isBehind() || other.isBehind()) && s.srv.opts.Router.DeviceKey(string(p.Topic)) != "" &&
+		findShare(s.srv.opts.Tables.Topology(), p.Topic) == nil { // there any member may write to a device
 		s.noteMixUp()
 	}
 }

@@ -48,6 +48,14 @@ type message struct {
 	broken   bool   // a link broke during this attempt
 	failure  outcome
 	finished bool
+
+	share *fsm.SharedTopic // that an application's message falls under
+
+	// These are for the copies of a Share.
+	crossing *crossing
+	target   *leg // the member that it waits for
+	fixed    bool // it is in the lane of that member, and not in that of a device
+	replaced bool // by a copy for each member
 }
 
 // outcome is an answer to a message or filter. The zero value is success.
@@ -102,12 +110,20 @@ func (s *session) queuePublish(h packet.Header, body []byte) error {
 	if !s.isBridgeState(p.Topic) {
 		key = s.srv.opts.Router.DeviceKey(string(p.Topic))
 	}
-	if out.lanes[key] == nil {
-		out.lanes[key] = &lane{}
+	m.share = findShare(s.srv.opts.Tables.Topology(), p.Topic)
+	s.enterLane(key, m)
+	return nil
+}
+
+// enterLane queues a message. The caller holds s.mu.
+func (s *session) enterLane(key fsm.DeviceKey, m *message) {
+	q := s.outbound.lanes[key]
+	if q == nil {
+		q = &lane{}
+		s.outbound.lanes[key] = q
 		s.running.Go(func() { s.serveLane(key) })
 	}
-	out.lanes[key].messages = append(out.lanes[key].messages, m)
-	return nil
+	q.messages = append(q.messages, m)
 }
 
 // serveLane routes and sends the first messages together, waits for the brokers, and repeats until none is left.
@@ -121,10 +137,16 @@ func (s *session) serveLane(key fsm.DeviceKey) {
 		after := messages[len(messages)-1].after
 		s.waitUntil(s.legsCtx, s.srv.timers.hold, func() bool { return s.subs.served >= after })
 		s.mu.Unlock()
-		s.sendMessages(key, messages)
+		if s.share != nil {
+			s.share.sendCopies(key, messages)
+		} else {
+			s.sendMessages(key, messages)
+		}
 		s.mu.Lock()
 		again := s.concludeAttempt(q, len(messages))
-		s.answerPublishes()
+		if s.answerPublishes(); s.share != nil {
+			s.deliverMessages()
+		}
 		if again {
 			s.mu.Unlock()
 			pause(s.legsCtx, s.srv.timers.retry)
@@ -204,6 +226,10 @@ func (s *session) isLongDown(place fsm.Leg) bool {
 
 // finishMessage counts a message and frees its memory. The caller holds s.mu.
 func (s *session) finishMessage(m *message) {
+	if s.share != nil {
+		s.share.finishCopy(m)
+		return
+	}
 	out := &s.outbound
 	if m.failure.reason == "" {
 		out.count++

@@ -26,8 +26,12 @@ type Router interface {
 // countSameRoute returns how many of the first messages are sure to have one route.
 func (q *lane) countSameRoute(key fsm.DeviceKey) int {
 	first := q.messages[0]
+	if first.fixed {
+		return len(q.messages)
+	}
 	n := slices.IndexFunc(q.messages, func(m *message) bool {
-		return isDeletion(m) != isDeletion(first) || key != "" && (m.Retain != first.Retain || !bytes.Equal(m.Topic, first.Topic))
+		return m.share != first.share || isDeletion(m) != isDeletion(first) ||
+			key != "" && (m.Retain != first.Retain || !bytes.Equal(m.Topic, first.Topic))
 	})
 	if n < 0 {
 		return len(q.messages)
@@ -46,6 +50,11 @@ func isDeletion(m *message) bool {
 func (s *session) routeMessages(ctx context.Context, messages []*message) (_ []fsm.Leg, done func(), _ error) {
 	router, topic, retain := s.srv.opts.Router, string(messages[0].Topic), slices.ContainsFunc(messages, isRetained)
 	places, done, err := router.Route(ctx, topic, retain, s.listener.Clusters)
+	if messages[0].share != nil {
+		s.mu.Lock()
+		places, err = s.enterShare(messages[0].Topic, places, err)
+		s.mu.Unlock()
+	}
 	if !retain {
 		return places, done, err
 	}
@@ -128,7 +137,7 @@ func (s *session) deleteRetainedElsewhere(key fsm.DeviceKey, m *message, except 
 		copies.earlier = append(copies.earlier, l.place)
 	}
 	for _, l := range s.listDeletable(key) {
-		if !slices.Contains(except, l) && l.link.out.countBytes() < queueBytes {
+		if !slices.Contains(except, l) && !s.crossesTo(m.Topic, except, l) && l.link.out.countBytes() < queueBytes {
 			p := packet.Publish{Topic: m.Topic, Retain: true}
 			copies.addTo(&p)
 			l.link.sendUnwatched(p)

@@ -33,6 +33,7 @@ type session struct {
 	willPlaces []fsm.Leg
 	since      time.Time
 	log        *slog.Logger
+	share      *Share // nil unless the session carries a shared topic, and so has no client
 
 	claim  Claim    // guarded by Server.mu
 	record recorder // owned by the goroutine that serves requests
@@ -72,9 +73,7 @@ func newSession(srv *Server, l *Listener, client preface.Client, c mqtt.Connect)
 	s.gone = make(chan struct{})
 	s.changed.L, s.out.ready.L, s.inbound.room.L = &s.mu, &s.mu, &s.mu
 	s.inbound.open = map[uint16]receipt{}
-	s.inbound.metric = srv.metrics.messages.WithLabelValues(l.Name, "received")
 	s.outbound.lanes, s.outbound.unreleased = map[fsm.DeviceKey]*lane{}, map[uint16]bool{}
-	s.outbound.metric = srv.metrics.messages.WithLabelValues(l.Name, "published")
 	s.subs.wake = make(chan struct{}, 1)
 	return s
 }
@@ -82,6 +81,8 @@ func newSession(srv *Server, l *Listener, client preface.Client, c mqtt.Connect)
 // serve runs the session to its end. An error is the refusal of its CONNECT.
 func (s *session) serve(in io.Reader) error {
 	defer s.stopLegs()
+	s.inbound.metric = s.srv.metrics.messages.WithLabelValues(s.listener.Name, "received")
+	s.outbound.metric = s.srv.metrics.messages.WithLabelValues(s.listener.Name, "published")
 	if err := s.checkConnect(); err != nil {
 		return err
 	}

@@ -90,6 +90,11 @@ func (s *session) describe() Status {
 		Persistent: s.expiry > 0, FilterCount: len(s.subs.filters), Clusters: s.listener.Clusters,
 		Received: s.inbound.count, Published: s.outbound.count, Refused: s.refused, LastRefusal: s.lastRefusal,
 	}
+	status.Legs = s.describeLegs()
+	return status
+}
+
+func (s *session) describeLegs() (legs []LegStatus) {
 	t := s.srv.opts.Tables.Topology()
 	for _, p := range t.LegsOf(s.listener.Clusters) {
 		described := LegStatus{Since: time.Now(), Problem: "no answer yet"}
@@ -103,17 +108,17 @@ func (s *session) describe() Status {
 		n, _ := c.Node(p.Node)
 		described.Leg, described.Cluster, described.Node = p, c.Name, n.Name
 		described.Name = t.LegName(p)
-		status.Legs = append(status.Legs, described)
+		legs = append(legs, described)
 	}
 	for _, l := range s.legs {
 		if l.retired && l.link != nil {
 			described := l.describe()
 			described.Leg, described.Name, described.Problem = l.place, strings.TrimPrefix(l.name, legPrefix), ""
 			described.Warning = "the tables no longer have this broker; the leg ends when it has no devices and no messages"
-			status.Legs = append(status.Legs, described)
+			legs = append(legs, described)
 		}
 	}
-	return status
+	return legs
 }
 
 func (l *leg) describe() LegStatus {

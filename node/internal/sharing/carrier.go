@@ -1,0 +1,246 @@
+// Package sharing decides which gateway carries each shared topic, and shows them to operators. proxy/application moves
+// the messages.
+//
+// Each shared topic ranks the gateways by a hash. The first one that is willing carries it. The others ask that one several
+// times a second, because brokers queue few messages and gossip takes seconds to miss a gateway. No leader is needed.
+// Before it starts, a gateway tells the others to finish, so that a planned change repeats no message.
+package sharing
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
+	"github.com/turnout-mqtt/turnout/node/peer"
+	"github.com/turnout-mqtt/turnout/proxy/application"
+)
+
+const (
+	checkInterval = 250 * time.Millisecond
+	// standbys is how many gateways of a topic's ranking ask at each check. The others ask at every eighth.
+	standbys = 3
+	// yieldTime is how long a gateway that is cut off from most others leaves the topics to them.
+	yieldTime = 30 * time.Second
+	// silentChecks is how many questions in a row a gateway must leave unanswered before the next one takes its topics.
+	silentChecks = 2
+)
+
+var (
+	willingCall = rpc.Method[rpc.None, bool]{Name: "sharing-willing", Timeout: time.Second}
+	releaseCall = rpc.Method[uint64, rpc.None]{Name: "sharing-release", Timeout: 3 * time.Second}
+)
+
+// Peer is this gateway among the others. *peer.Peer is one.
+type Peer interface {
+	rpc.Asker
+	rpc.Broadcaster
+	ID() fsm.GatewayID
+	Alive(fsm.GatewayID) bool
+	Detached() bool
+	SetAlarm(name, text string)
+}
+
+// Carrier runs the shared topics that fall to this gateway. Set the exported fields, and call Run.
+type Carrier struct {
+	Tables *fsm.Tables
+	Peer   Peer
+	Open   func(*fsm.SharedTopic) *application.Share
+
+	running, paused atomic.Bool
+	yieldEnd        atomic.Int64 // Unix nanoseconds
+	closing         sync.WaitGroup
+
+	mu     sync.Mutex // guards shares, and is not held while waiting
+	shares map[uint64]*application.Share
+}
+
+// Calls returns what other gateways may ask this one.
+func (c *Carrier) Calls() map[string]peer.Call {
+	mux := rpc.Mux{}
+	willingCall.Serve(mux, func(context.Context, rpc.None) (bool, error) { return c.isWilling(), nil })
+	releaseCall.Serve(mux, func(_ context.Context, id uint64) (rpc.None, error) {
+		c.closeShare(id)
+		return rpc.None{}, nil
+	})
+	statusCall.Serve(mux, c.answerStatus)
+	return mux
+}
+
+func (c *Carrier) isWilling() bool {
+	return c.running.Load() && !c.paused.Load() && !c.Peer.Detached() && time.Now().UnixNano() > c.yieldEnd.Load()
+}
+
+// Pause gives the topics to other gateways, and returns when this one carries none.
+func (c *Carrier) Pause() {
+	c.paused.Store(true)
+	var all sync.WaitGroup
+	for id := range c.listShares() {
+		all.Go(func() { c.closeShare(id) })
+	}
+	all.Wait()
+}
+
+// Resume undoes Pause.
+func (c *Carrier) Resume() { c.paused.Store(false) }
+
+// Run follows the tables and the other gateways until ctx ends.
+func (c *Carrier) Run(ctx context.Context) {
+	c.running.Store(true)
+	defer c.closing.Wait()
+	defer c.Pause()
+	survey := survey{carrier: c, silent: map[fsm.GatewayID]int{}}
+	for ctx.Err() == nil {
+		t := c.Tables.Topology()
+		c.assignShares(ctx, t, &survey)
+		c.raiseAlarms(t)
+		if len(t.SharedTopics) == 0 {
+			_, _ = c.Tables.WaitTopology(ctx, t)
+		} else {
+			sleep.For(ctx, checkInterval)
+		}
+	}
+}
+
+func (c *Carrier) assignShares(ctx context.Context, t *fsm.Topology, s *survey) {
+	s.begin()
+	left := c.listShares()
+	for _, topic := range t.SharedTopics {
+		share := left[topic.ID]
+		if share != nil && !c.seesMajority(t) && share.IsContested() {
+			c.yieldEnd.Store(time.Now().Add(yieldTime + rand.N(yieldTime/3)).UnixNano())
+		}
+		if topic.Stopped != "" || !c.isWilling() || !s.isOwn(ctx, t, topic.ID, share != nil) {
+			continue
+		}
+		if delete(left, topic.ID); share == nil || !share.IsCurrent(topic) {
+			c.closeShare(topic.ID)
+			releaseCall.AskEach(ctx, c.Peer, s.listResponsive(t), topic.ID)
+			c.openShare(topic)
+		}
+	}
+	for id := range left {
+		c.closing.Go(func() { c.closeShare(id) })
+	}
+}
+
+func (c *Carrier) seesMajority(t *fsm.Topology) bool {
+	return 2*len(c.listAlive(t)) > len(t.Gateways)
+}
+
+func (c *Carrier) listAlive(t *fsm.Topology) (ids []fsm.GatewayID) {
+	for _, g := range t.Gateways {
+		if g.ID == c.Peer.ID() || c.Peer.Alive(g.ID) {
+			ids = append(ids, g.ID)
+		}
+	}
+	return ids
+}
+
+func (c *Carrier) listShares() map[uint64]*application.Share {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return maps.Clone(c.shares)
+}
+
+func (c *Carrier) openShare(topic *fsm.SharedTopic) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.shares == nil {
+		c.shares = map[uint64]*application.Share{}
+	}
+	if !c.paused.Load() {
+		c.shares[topic.ID] = c.Open(topic)
+	}
+}
+
+// closeShare returns when the topic has ended here.
+func (c *Carrier) closeShare(id uint64) {
+	if share := c.listShares()[id]; share != nil {
+		share.Close()
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.shares[id] == share {
+			delete(c.shares, id)
+		}
+	}
+}
+
+// Flush waits until the messages that the members of this gateway's topics have accepted so far have crossed. It reports
+// whether they have.
+func (c *Carrier) Flush(ctx context.Context) bool {
+	var behind atomic.Bool
+	var all sync.WaitGroup
+	for _, share := range c.listShares() {
+		all.Go(func() {
+			if !share.Flush(ctx) {
+				behind.Store(true)
+			}
+		})
+	}
+	all.Wait()
+	return !behind.Load()
+}
+
+// survey knows which gateways are willing. The goroutine of Run owns it.
+type survey struct {
+	carrier *Carrier
+	round   int
+	willing map[fsm.GatewayID]bool // the answers of this round
+	silent  map[fsm.GatewayID]int  // unanswered questions in a row
+}
+
+func (s *survey) begin() { s.round, s.willing = s.round+1, map[fsm.GatewayID]bool{} }
+
+// isOwn reports whether no gateway before this one is willing to carry a topic.
+func (s *survey) isOwn(ctx context.Context, t *fsm.Topology, topic uint64, carries bool) bool {
+	ranking := rankGateways(s.carrier.listAlive(t), topic)
+	own := slices.Index(ranking, s.carrier.Peer.ID())
+	if own < 0 || own >= standbys && !carries && s.round%8 != 0 {
+		return false
+	}
+	return !slices.ContainsFunc(ranking[:own], func(id fsm.GatewayID) bool { return s.isWilling(ctx, id) })
+}
+
+func (s *survey) isWilling(ctx context.Context, id fsm.GatewayID) bool {
+	willing, asked := s.willing[id]
+	if !asked {
+		var err error
+		if willing, err = willingCall.Ask(ctx, s.carrier.Peer, id, rpc.None{}); err == nil {
+			delete(s.silent, id)
+		} else {
+			s.silent[id]++
+			willing = s.silent[id] < silentChecks
+		}
+		s.willing[id] = willing
+	}
+	return willing
+}
+
+// listResponsive returns the other gateways that are worth waiting for.
+func (s *survey) listResponsive(t *fsm.Topology) []fsm.GatewayID {
+	return slices.DeleteFunc(s.carrier.listAlive(t), func(id fsm.GatewayID) bool {
+		return id == s.carrier.Peer.ID() || s.silent[id] >= silentChecks
+	})
+}
+
+// rankGateways sorts gateways by rendezvous hashing, so that a change among them moves few topics.
+func rankGateways(ids []fsm.GatewayID, topic uint64) []fsm.GatewayID {
+	weights := map[fsm.GatewayID]uint64{}
+	for _, id := range ids {
+		sum := sha256.Sum256(fmt.Append(nil, topic, " ", id))
+		weights[id] = binary.BigEndian.Uint64(sum[:])
+	}
+	slices.SortFunc(ids, func(a, b fsm.GatewayID) int { return cmp.Compare(weights[a], weights[b]) })
+	return ids
+}

@@ -1,0 +1,152 @@
+package sharing
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
+	"github.com/turnout-mqtt/turnout/node/peer"
+	"github.com/turnout-mqtt/turnout/proxy/application"
+)
+
+// lossMemory is how long an alarm names a member after it has lost messages.
+const lossMemory = 10 * time.Minute
+
+// Values of client.SharedTopic.State.
+const (
+	stateStarting = "starting"
+	stateRunning  = "running"
+	stateDegraded = "degraded"
+	stateStopped  = "stopped"
+	stateUnknown  = "unknown"
+)
+
+// statusCall asks for one topic, so that the answer stays small. A gateway that does not carry it answers without members.
+var statusCall = rpc.Method[uint64, client.SharedTopic]{Name: "sharing-status", ReplyCodec: rpc.JSON}
+
+func (c *Carrier) answerStatus(_ context.Context, id uint64) (client.SharedTopic, error) {
+	if share := c.listShares()[id]; share != nil {
+		return describeShare(share.Status()), nil
+	}
+	return client.SharedTopic{}, nil
+}
+
+func describeShare(status application.ShareStatus) client.SharedTopic {
+	out := client.SharedTopic{State: stateRunning, Members: []client.SharedTopicMember{}}
+	for _, m := range status.Members {
+		described := describeMember(m.Name, m.ShareMember)
+		described.Connected, described.Received, described.Sent = m.Connected, m.Received, m.Sent
+		described.Problem, described.Warning = m.Problem, m.Warning
+		out.Members = append(out.Members, described)
+		switch {
+		case m.Starting && out.State == stateRunning:
+			out.State = stateStarting
+		case !m.Starting && m.Problem != "":
+			out.State, out.Problem = stateDegraded, cmp.Or(out.Problem, m.Name+": "+m.Problem)
+		}
+	}
+	if status.Stop != "" {
+		out.State, out.Problem = stateStopped, status.Stop
+	}
+	return out
+}
+
+func describeMember(name string, m fsm.ShareMember) client.SharedTopicMember {
+	out := client.SharedTopicMember{Name: name, Missed: m.Missed, Dropped: m.Dropped, Loss: m.Loss}
+	if m.LossMillis != 0 {
+		out.LossTime = new(time.UnixMilli(m.LossMillis).UTC())
+	}
+	return out
+}
+
+// ListSharedTopics joins the tables with what the gateways say.
+func (c *Carrier) ListSharedTopics(ctx context.Context) client.SharedTopicList {
+	t := c.Tables.Topology()
+	out := client.SharedTopicList{Items: make([]client.SharedTopic, len(t.SharedTopics))}
+	missing := make([][]string, len(t.SharedTopics))
+	var asking sync.WaitGroup
+	for i, topic := range t.SharedTopics {
+		asking.Go(func() { out.Items[i], missing[i] = c.describeTopic(ctx, t, topic) })
+	}
+	asking.Wait()
+	out.Missing = slices.Compact(slices.Sorted(slices.Values(slices.Concat(missing...))))
+	out.Partial = len(out.Missing) > 0
+	slices.SortFunc(out.Items, func(a, b client.SharedTopic) int { return cmp.Compare(a.Filter, b.Filter) })
+	return out
+}
+
+// describeTopic asks the gateways in the order in which they would carry a topic. If none does, it also returns those that
+// did not answer.
+func (c *Carrier) describeTopic(
+	ctx context.Context, t *fsm.Topology, topic *fsm.SharedTopic,
+) (out client.SharedTopic, missing []string) {
+	for _, id := range rankGateways(c.listAlive(t), topic.ID) {
+		reply, err := statusCall.Ask(ctx, c.Peer, id, topic.ID)
+		if err != nil {
+			missing = append(missing, string(id))
+		} else if reply.State != "" {
+			g, _ := t.Gateway(id)
+			out, missing = reply, nil
+			out.Gateway = g.Name
+			break
+		}
+	}
+	if out.State == "" {
+		if out.State, out.Members = stateStarting, []client.SharedTopicMember{}; len(missing) > 0 {
+			out.State, out.Problem = stateUnknown, "no gateway that answers carries it"
+		}
+		for _, leg := range t.LegsOf(topic.Clusters) {
+			m, _ := topic.Member(leg)
+			out.Members = append(out.Members, describeMember(t.LegName(leg), m))
+		}
+	}
+	if topic.Stopped != "" {
+		out.State, out.Problem = stateStopped, topic.Stopped
+	}
+	out.Filter, out.Credential = topic.Filter, topic.Credential
+	for _, name := range topic.Clusters {
+		out.Clusters = append(out.Clusters, string(name))
+	}
+	return out, missing
+}
+
+// raiseAlarms reports the topics that this gateway carries. A stopped one has no gateway, so all report it.
+func (c *Carrier) raiseAlarms(t *fsm.Topology) {
+	var stopped, degraded, losses []string
+	shares := c.listShares()
+	for _, topic := range t.SharedTopics {
+		var described client.SharedTopic
+		if share := shares[topic.ID]; share != nil {
+			described = describeShare(share.Status())
+		}
+		switch {
+		case topic.Stopped != "" || described.State == stateStopped:
+			stopped = append(stopped, fmt.Sprintf("%q: %s", topic.Filter, cmp.Or(topic.Stopped, described.Problem)))
+		case described.State == stateDegraded:
+			degraded = append(degraded, fmt.Sprintf("%q at %s", topic.Filter, described.Problem))
+		}
+		for _, m := range described.Members {
+			if m.LossTime != nil && time.Since(*m.LossTime) < lossMemory {
+				losses = append(losses, fmt.Sprintf("%q: %s %s", topic.Filter, m.Name, m.Loss))
+			}
+		}
+	}
+	c.Peer.SetAlarm(peer.AlarmShareStopped, joinFew(stopped))
+	c.Peer.SetAlarm(peer.AlarmShareMember, joinFew(degraded))
+	c.Peer.SetAlarm(peer.AlarmShareLoss, joinFew(losses))
+}
+
+func joinFew(texts []string) string {
+	const shown = 3
+	if len(texts) > shown {
+		texts = append(texts[:shown:shown], fmt.Sprintf("and %d more", len(texts)-shown))
+	}
+	return strings.Join(texts, "; ")
+}

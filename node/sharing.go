@@ -1,0 +1,22 @@
+package node
+
+import (
+	"maps"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
+	"github.com/turnout-mqtt/turnout/node/internal/sharing"
+	"github.com/turnout-mqtt/turnout/proxy/application"
+)
+
+// buildSharing makes the carrier of shared topics, which uses the router and the server of applications.
+func (n *Node) buildSharing(o Options, mux rpc.Mux) error {
+	parts := application.ShareOptions{Dial: n.commander.DialMember, RouteToDevice: n.router.RouteToDevice}
+	n.sharing = &sharing.Carrier{
+		Tables: n.tables, Peer: n.peer,
+		Open: func(topic *fsm.SharedTopic) *application.Share { return n.listeners.OpenShare(topic, parts) },
+	}
+	n.fence.WatchShares(n.sharing.Flush)
+	maps.Copy(mux, n.sharing.Calls())
+	return o.Registerer.Register(n.sharing)
+}

@@ -1,0 +1,175 @@
+package application
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/application/preface"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+)
+
+// shareExpiry is how many seconds a broker keeps the session of a shared topic that no gateway carries.
+const shareExpiry = 24 * 60 * 60
+
+// ShareOptions are what a shared topic needs beyond the [Options] of its Server.
+type ShareOptions struct {
+	// Dial connects to a node, and returns a CONNECT with the login. credential is that of the shared topic.
+	Dial func(ctx context.Context, c *fsm.Cluster, n fsm.Node, credential string) (net.Conn, mqtt.Connect, error)
+	// RouteToDevice is [Router.Route] for the topics of known devices. It fails for all others.
+	RouteToDevice func(ctx context.Context, topic string, retain bool) (_ []fsm.Leg, done func(), _ error)
+}
+
+// Share carries the messages of one shared topic. It is a session without a client: each message that a leg brings goes
+// into the lanes of the same session. The session's lock guards it.
+type Share struct {
+	*session
+	opts  ShareOptions
+	topic *fsm.SharedTopic // as it was at the start
+
+	members   map[*leg]*member
+	crossings queue[*crossing] // in the order of their arrival; the first one is unfinished
+	arrivals  uint64
+	// heldBytes is the memory of the messages that their brokers still have, and lateBytes that of the others.
+	heldBytes, lateBytes int
+	touched              map[string]bool // topics with a live retained message; nil unless a member is being filled
+	loops                loopWatch
+	closing              bool
+	stopReason           string
+}
+
+// OpenShare begins to carry a shared topic. The caller must close the result before the Server.
+func (srv *Server) OpenShare(topic *fsm.SharedTopic, o ShareOptions) *Share {
+	sum := sha256.Sum256(fmt.Append(nil, srv.opts.Tables.Topology().Settings.ClusterID, " ", topic.ID))
+	s := newSession(srv, &Listener{Clusters: topic.Clusters, MaxPacketBytes: defaultMaxPacket}, preface.Client{}, mqtt.Connect{
+		Version: mqtt.V5, SessionExpiry: shareExpiry, ReceiveMaximum: prefetch,
+		ClientID: fmt.Appendf(nil, "turnout-share-%x", sum[:5])[:23], // all brokers accept 23 bytes
+	})
+	sh := &Share{session: s, opts: o, topic: topic, members: map[*leg]*member{}}
+	s.share, s.accepted, s.log = sh, true, srv.opts.Logger.With("shared_topic", topic.Filter)
+	s.subs.put(fsm.ApplicationFilter{Filter: topic.Filter, QoS: 1, NoLocal: true, RetainAsPublished: true, RetainHandling: 2})
+	s.updateLegs(srv.opts.Tables.Topology())
+	go sh.serve()
+	return sh
+}
+
+func (sh *Share) serve() {
+	defer close(sh.gone)
+	defer context.AfterFunc(sh.legsCtx, func() { sh.end(endShutdown) })()
+	var helpers sync.WaitGroup
+	helpers.Go(sh.followTables)
+	helpers.Go(sh.saveMembers)
+	helpers.Go(sh.fillMembers)
+	for last := time.Now(); pause(sh.ctx, sh.srv.timers.check/10); last = time.Now() {
+		// After a freeze another gateway has sent the waiting messages, and they must not follow newer ones.
+		if time.Since(last) > stallChecks*sh.srv.timers.check && sh.hasLostLegs() {
+			sh.end(endTakenOver)
+		}
+		sh.mu.Lock()
+		sh.watchMembers()
+		sh.mu.Unlock()
+	}
+	sh.finishCrossings()
+	helpers.Wait()
+	sh.running.Wait()
+	sh.srv.reserve.Add(sh.inbound.countReserved())
+	sh.writeMembers(sh.srv.ctx)
+}
+
+// hasLostLegs gives the links a moment to notice that their connections have ended.
+func (sh *Share) hasLostLegs() bool {
+	pause(sh.ctx, sh.srv.timers.retry/4)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	return !slices.ContainsFunc(sh.legs, func(l *leg) bool { return l.link != nil })
+}
+
+// finishCrossings lets the messages on their way arrive, so that the next gateway repeats none, and ends the legs.
+func (sh *Share) finishCrossings() {
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	sh.closing = true
+	sh.resumeTopic()
+	if sh.findEnding() != endTakenOver {
+		sh.waitUntil(sh.legsCtx, lingerTime, func() bool { return sh.crossings.len() == 0 })
+	}
+	sh.stopLegs()
+	sh.inbound.room.Broadcast()
+}
+
+// Close returns when the legs have ended. The brokers keep the sessions of those that the tables still share.
+func (sh *Share) Close() {
+	sh.end(endShutdown)
+	<-sh.gone
+}
+
+// IsCurrent reports whether the Share runs, and with the clusters and the credential of topic.
+func (sh *Share) IsCurrent(topic *fsm.SharedTopic) bool {
+	return sh.ctx.Err() == nil && slices.Equal(topic.Clusters, sh.topic.Clusters) && topic.Credential == sh.topic.Credential
+}
+
+// IsContested reports whether brokers keep closing the legs, as they do when another gateway carries the topic too.
+func (sh *Share) IsContested() bool {
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	return slices.ContainsFunc(sh.legs, func(l *leg) bool { return l.flaps >= 2 && l.link != nil && !l.link.hasLasted() })
+}
+
+// findStored returns the shared topic as the tables have it now, or nil.
+func (sh *Share) findStored(t *fsm.Topology) *fsm.SharedTopic {
+	if stored := t.SharedTopic(sh.topic.Filter); stored != nil && stored.ID == sh.topic.ID {
+		return stored
+	}
+	return nil
+}
+
+// appendFarewell appends the DISCONNECT of a leg. It ends the session at a broker that no gateway will return to.
+func (sh *Share) appendFarewell(dst []byte, k *link) []byte {
+	t, farewell := sh.srv.opts.Tables.Topology(), sh.farewell
+	if stored := sh.findStored(t); stored == nil || stored.Stopped != "" || !t.Joins(stored, k.leg.place) {
+		farewell.SessionExpiry = new(uint32(0))
+	}
+	return farewell.Append(dst, k.version)
+}
+
+// Flush waits until the messages that connected members have accepted so far have crossed. It reports whether they have.
+func (sh *Share) Flush(ctx context.Context) bool {
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	return sh.flush(ctx)
+}
+
+// flush is Flush for a caller that holds the session's lock.
+func (sh *Share) flush(ctx context.Context) bool {
+	asked := map[*link]uint64{} // how many proofs the link had
+	isFetched := func() bool {
+		done := true
+		for _, l := range sh.legs {
+			k := l.link
+			if k == nil {
+				done = done && sh.members[l].late
+				continue
+			}
+			if _, ok := asked[k]; !ok {
+				asked[k] = k.probe.proofs
+				k.doubtQueue()
+				k.writePing()
+			}
+			done = done && (k.probe.proofs > asked[k] && l.inbox.len() == 0 || sh.members[l].late || k.version != mqtt.V5)
+		}
+		return done
+	}
+	limit := 2 * sh.srv.timers.hold
+	if sh.waitUntil(ctx, limit, isFetched); !isFetched() {
+		return false
+	}
+	last := sh.arrivals
+	hasCrossed := func() bool { return sh.crossings.len() == 0 || (*sh.crossings.first()).number > last }
+	sh.waitUntil(ctx, limit, hasCrossed)
+	return hasCrossed()
+}

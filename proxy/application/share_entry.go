@@ -1,0 +1,100 @@
+package application
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/application/packet"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+)
+
+// An application publishes on a shared topic at one member, as a device does. That broker checks its rights, and the
+// gateway that carries the topic does the rest.
+
+// findShare returns the running shared topic with the most clusters that matches a topic, or nil.
+func findShare(t *fsm.Topology, topic []byte) (widest *fsm.SharedTopic) {
+	for _, s := range t.SharedTopics {
+		isWider := widest == nil || !fsm.AllClusters.In(widest.Clusters) &&
+			(fsm.AllClusters.In(s.Clusters) || len(s.Clusters) > len(widest.Clusters))
+		if isWider && s.Stopped == "" && packet.Matches(s.Filter, string(topic)) {
+			widest = s
+		}
+	}
+	return widest
+}
+
+// enterShare changes the route of a message on a shared topic, so that exactly one member gets it. The caller holds s.mu,
+// unless no leg runs yet.
+func (s *session) enterShare(topic []byte, places []fsm.Leg, err error) ([]fsm.Leg, error) {
+	t := s.srv.opts.Tables.Topology()
+	share := findShare(t, topic)
+	if share == nil {
+		return places, err
+	}
+	outside := slices.DeleteFunc(slices.Clone(places), func(p fsm.Leg) bool { return t.Joins(share, p) })
+	if s.srv.opts.Router.DeviceKey(string(topic)) != "" && !errors.Is(err, fsm.ErrUnknownDevice) &&
+		(err != nil || len(places)-len(outside) < 2) {
+		return places, err
+	}
+	members := slices.DeleteFunc(t.LegsOf(s.listener.Clusters), func(p fsm.Leg) bool { return !t.Joins(share, p) })
+	if len(members) == 0 {
+		return places, err
+	}
+	// The order of the messages depends on their staying with one member.
+	rank := func(p fsm.Leg) int {
+		_, joined := share.Member(p)
+		switch l := s.findLeg(p); {
+		case isWrittenOff(t, p) && (l == nil || l.link == nil):
+			return 4
+		case l == nil || l.link == nil:
+			return 3
+		case l.link.version != mqtt.V5: // nothing crosses from there
+			return 5
+		case !joined:
+			return 2
+		case l.missed && !l.link.hasLasted(): // the shared topic may not be back there yet
+			return 1
+		}
+		return 0
+	}
+	entry := slices.MinFunc(members, func(a, b fsm.Leg) int { return cmp.Or(rank(a)-rank(b), compareAge(a, b)) })
+	if err != nil {
+		outside = nil
+	}
+	return append(outside, entry), nil
+}
+
+// crossesTo reports whether a shared topic takes a message from one of some legs to another leg.
+func (s *session) crossesTo(topic []byte, from []*leg, to *leg) bool {
+	t := s.srv.opts.Tables.Topology()
+	share := findShare(t, topic)
+	return share != nil && t.Joins(share, to.place) && slices.ContainsFunc(from, func(l *leg) bool {
+		return t.Joins(share, l.place) && l.link != nil && l.link.version == mqtt.V5
+	})
+}
+
+// isSharedCopy reports whether the application gets a live message on a shared topic from another leg. It leaves stored
+// values to [leg.isCopy], which needs to know of the live ones. The caller holds the session's lock.
+func (l *leg) isSharedCopy(p packet.Publish) bool {
+	s := l.session
+	if findShare(s.srv.opts.Tables.Topology(), p.Topic) == nil || l.isStoredShared(&p) {
+		return false
+	}
+	m, marked := cutMark(&p)
+	return marked && l.hearsEarlier(p.Topic, m)
+}
+
+// isStoredShared is isStored for shared topics. A $share group gets no stored values.
+func (l *leg) isStoredShared(p *packet.Publish) bool {
+	return l.isStored(p) && l.session.hasFilter(p.Topic, func(f fsm.ApplicationFilter) bool { return !isShared(f) })
+}
+
+// isRepeatedValue counts a retained message on a shared topic, and reports whether it is a stored value that another member
+// has sent too. The value at its origin has no mark, so only the content counts.
+func (l *leg) isRepeatedValue(p *packet.Publish) bool {
+	s, content := l.session, packet.Publish{Topic: p.Topic, Payload: p.Payload}
+	seen := &s.inbound.retained
+	return seen.count(seen.hash(&content), []uint64{l.encodePlace()}, len(s.legs)) && l.isStoredShared(p)
+}

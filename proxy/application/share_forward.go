@@ -1,0 +1,306 @@
+package application
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/application/packet"
+)
+
+// Each member has a lane for group messages, so a slow one holds up no other. The topic of a device goes through the lane
+// of that device, which finds its place. Except for sendCopies, this file needs the session's lock.
+
+// maxLateBytes bounds the messages that wait for unresponsive members after their own brokers have been acknowledged.
+const maxLateBytes = 4 * queueBytes
+
+// crossing is a message on its way from one member to the others.
+type crossing struct {
+	packet.Publish // without a mark
+	origin         *leg
+	receipt        receipt
+	mark           mark
+	number         uint64
+	cost           int
+	copies         []*message
+	open           int  // unfinished copies
+	parked         bool // it has no copies yet; see loopWatch
+	released       bool // the origin has its acknowledgement
+}
+
+func (c *crossing) isFinished() bool { return c.open == 0 && !c.parked }
+
+// forwardNext takes the oldest message of a leg, unless it has to wait.
+func (sh *Share) forwardNext(l *leg) bool {
+	if next := l.inbox.first(); sh.heldBytes >= queueBytes || next.QoS > 0 && next.link == l.heldBack {
+		return false
+	}
+	d := l.inbox.pop()
+	l.chargeInbox(-d.cost)
+	if d.QoS > 0 && d.link.resent {
+		return true
+	}
+	c := &crossing{Publish: d.Publish, origin: l, receipt: receipt{d.link, d.ID, d.QoS}, cost: d.cost}
+	earlier, marked := cutMark(&c.Publish)
+	expired := !d.arrived.IsZero() && c.ReduceExpiry(time.Since(d.arrived))
+	if expired || sh.stopReason != "" || isGatewayTopic(c.Topic) || marked && sh.hasCrossed(c, earlier) {
+		c.receipt.send()
+		return true
+	}
+	c.mark = mark{time.Now(), append(earlier.earlier, l.place)}
+	if sh.members[l].received++; c.Retain && sh.touched != nil {
+		sh.touched[string(c.Topic)] = true
+	}
+	sh.addCrossing(c)
+	if c.parked = sh.watchLoops(c); !c.parked {
+		sh.dispatch(c)
+	}
+	sh.review(c)
+	return true
+}
+
+// hasCrossed reports whether a marked message is a copy of one that another member has too. Messages cross only once,
+// so shared topics form no loop and do not join the clusters of each other.
+func (sh *Share) hasCrossed(c *crossing, m mark) bool {
+	if slices.Contains(m.earlier, c.origin.place) && sh.loops.hasIssued(&c.Publish, m.sent) {
+		sh.stopLoop(c)
+	}
+	t, topic := sh.srv.opts.Tables.Topology(), string(c.Topic)
+	return slices.ContainsFunc(m.earlier, func(place fsm.Leg) bool {
+		return sh.findLeg(place) != nil || slices.ContainsFunc(t.SharedTopics, func(other *fsm.SharedTopic) bool {
+			return t.Joins(other, place) && packet.Matches(other.Filter, topic)
+		})
+	})
+}
+
+func (sh *Share) addCrossing(c *crossing) {
+	sh.arrivals++
+	c.number = sh.arrivals
+	sh.crossings.push(c)
+	sh.heldBytes += c.cost
+	c.origin.unacked++
+}
+
+func (sh *Share) dispatch(c *crossing) {
+	if key := sh.srv.opts.Router.DeviceKey(string(c.Topic)); key != "" {
+		sh.addCopy(c, key, nil, c.mark)
+	} else {
+		sh.spread(c)
+	}
+}
+
+// listOlderShares returns the shared topics that carry a message in place of this one, between their own members.
+func (sh *Share) listOlderShares(t *fsm.Topology, c *crossing) (older []*fsm.SharedTopic) {
+	for _, other := range t.SharedTopics {
+		if other.ID < sh.topic.ID && t.Joins(other, c.origin.place) && packet.Matches(other.Filter, string(c.Topic)) {
+			older = append(older, other)
+		}
+	}
+	return older
+}
+
+func joinsAny(t *fsm.Topology, shares []*fsm.SharedTopic, place fsm.Leg) bool {
+	return slices.ContainsFunc(shares, func(s *fsm.SharedTopic) bool { return t.Joins(s, place) })
+}
+
+// spread gives each other member a copy.
+func (sh *Share) spread(c *crossing) {
+	t := sh.srv.opts.Tables.Topology()
+	older, next := sh.listOlderShares(t, c), mark{c.mark.sent, slices.Clip(c.mark.earlier)}
+	for _, l := range sh.legs {
+		if l != c.origin && joinsAny(t, older, l.place) {
+			next.earlier = append(next.earlier, l.place)
+		}
+	}
+	for _, l := range sh.legs {
+		to := sh.members[l]
+		switch {
+		case l == c.origin:
+			// The value of another writer is about to replace this one at its own broker. So it goes there again, and
+			// all members end with the same value.
+			if other := to.values[string(c.Topic)]; c.Retain && other != nil && len(other.takenBy) == 0 {
+				sh.addCopy(c, to.lane, l, mark{c.mark.sent.Add(time.Microsecond), c.mark.earlier})
+			}
+		case l.link == nil && l.retired, joinsAny(t, older, l.place):
+		case sh.isHopeless(l):
+			sh.noteMiss(l, &c.Publish, makeUnavailable(l.name+" does not answer"))
+		default:
+			if sh.addCopy(c, to.lane, l, next); !to.late {
+				next.earlier = append(next.earlier, l.place)
+			}
+		}
+	}
+}
+
+// isHopeless reports whether new messages no longer wait for a member.
+func (sh *Share) isHopeless(l *leg) bool {
+	return sh.members[l].late && (sh.lateBytes >= maxLateBytes || sh.isLongDown(l.place))
+}
+
+// addCopy puts a copy into a lane. Without a target, the lane is that of a device.
+func (sh *Share) addCopy(c *crossing, lane fsm.DeviceKey, target *leg, with mark) {
+	m := &message{
+		Publish: c.Publish, cost: c.cost, arrived: c.mark.sent, deadline: time.Now().Add(sh.srv.timers.hold),
+		crossing: c, target: target, fixed: target != nil,
+	}
+	with.addTo(&m.Publish)
+	c.copies, c.open = append(c.copies, m), c.open+1
+	if m.fixed && m.Retain {
+		sh.members[target].values[string(m.Topic)] = m
+	}
+	sh.enterLane(lane, m)
+}
+
+// sendCopies makes one attempt for the first messages of a lane, like [session.sendMessages]. It takes the session's lock.
+func (sh *Share) sendCopies(key fsm.DeviceKey, messages []*message) {
+	first := messages[0]
+	var places []fsm.Leg
+	if !first.fixed && !isDeletion(first) { // any member may have a value to delete
+		limit := sh.srv.timers.ask
+		if first.Retain {
+			limit = sh.srv.timers.straggler
+		}
+		ctx, cancel := context.WithTimeout(sh.legsCtx, limit)
+		defer cancel()
+		found, done, err := sh.opts.RouteToDevice(ctx, string(first.Topic), first.Retain)
+		if done != nil {
+			defer done()
+		}
+		if err == nil {
+			places = found
+		}
+	}
+	sh.mu.Lock()
+	if !first.fixed && len(places) == 0 {
+		sh.spreadInOrder(messages)
+		sh.mu.Unlock()
+		return
+	}
+	b := &batch{session: sh.session, done: make(chan struct{})}
+	for _, m := range messages {
+		legs := []*leg{m.target}
+		if m.failure = (outcome{}); !m.fixed {
+			legs = sh.aimAtDevice(key, m, places)
+		}
+		if _, expired := m.age(); expired {
+			continue
+		}
+		if m.target != nil && sh.members[m.target] != nil && sh.isHopeless(m.target) {
+			m.deadline = time.Time{}
+		}
+		b.addMessage(m, legs)
+		sh.review(m.crossing)
+	}
+	b.start()
+	sh.mu.Unlock()
+	b.await()
+	if !first.fixed {
+		sh.noteRetained(key, messages)
+	}
+}
+
+// aimAtDevice returns the members that need a message for a device.
+func (sh *Share) aimAtDevice(key fsm.DeviceKey, m *message, places []fsm.Leg) (legs []*leg) {
+	t, c := sh.srv.opts.Tables.Topology(), m.crossing
+	// A device that is just arriving at the origin may have subscribed too late. It still fetches its former session.
+	if slices.Contains(places, c.origin.place) && t.CarriesSessions() {
+		for _, left := range sh.srv.opts.Tables.StoredSession(key, fsm.Tenant{}).Left {
+			if former := t.ClusterByID(left.Cluster); former != nil && left.Outcome.Waiting() {
+				if l := sh.findLeg(former.LegOf(left.Node)); l != nil && l.link != nil && !slices.Contains(places, l.place) {
+					places = append(slices.Clip(places), l.place)
+				}
+			}
+		}
+	}
+	older := sh.listOlderShares(t, c)
+	m.target = nil
+	for _, place := range places {
+		if l := sh.findLeg(place); l != nil && l != c.origin && !joinsAny(t, older, place) {
+			if legs = append(legs, l); m.target == nil || l.link == nil {
+				m.target = l
+			}
+		}
+	}
+	return legs
+}
+
+// spreadInOrder sends messages to all members, because their topic is that of a group or their device may be anywhere.
+// It waits for the members that answer, so that the lane's next message cannot overtake them.
+func (sh *Share) spreadInOrder(messages []*message) {
+	for _, m := range messages {
+		m.failure, m.target, m.replaced = outcome{}, nil, true
+		sh.spread(m.crossing)
+	}
+	last := messages[len(messages)-1].crossing
+	sh.waitUntil(sh.legsCtx, sh.srv.timers.hold, func() bool { return sh.waitsOnlyForLate(last) })
+}
+
+// finishCopy counts a copy that gets no other attempt.
+func (sh *Share) finishCopy(m *message) {
+	c := m.crossing
+	for _, l := range m.takenBy {
+		if to := sh.members[l]; to != nil {
+			to.sent++
+		}
+	}
+	if to := sh.members[m.target]; to != nil && m.Retain && to.values[string(m.Topic)] == m {
+		delete(to.values, string(m.Topic))
+	}
+	m.finished = true
+	c.open--
+	switch {
+	case m.failure.reason == "":
+	case sh.legsCtx.Err() != nil && !c.released && c.receipt.qos > 0:
+		return // the origin sends it to the next gateway
+	default:
+		sh.noteMiss(m.target, &c.Publish, m.failure)
+	}
+	if c.released && c.open == 0 {
+		sh.lateBytes -= c.cost
+	}
+	sh.review(c)
+}
+
+func (sh *Share) waitsOnlyForLate(c *crossing) bool {
+	return !slices.ContainsFunc(c.copies, func(m *message) bool {
+		to := sh.members[m.target]
+		return !m.finished && !m.replaced && (to == nil || !to.late)
+	})
+}
+
+// review acknowledges a message to its origin once the members have it. If it waits only for members that do not answer,
+// that happens as soon as the origin's window is at stake, because a full window would stop the messages for all others.
+func (sh *Share) review(c *crossing) {
+	isPressing := c.receipt.qos == 0 || c.origin.unacked >= smallestWindow
+	if !c.released && sh.legsCtx.Err() == nil && (c.isFinished() || isPressing && sh.waitsOnlyForLate(c)) {
+		c.released = true
+		c.receipt.send()
+		c.origin.unacked--
+		if sh.heldBytes -= c.cost; !c.isFinished() {
+			sh.lateBytes += c.cost
+		}
+	}
+	if c.isFinished() {
+		c.Publish, c.copies = packet.Publish{}, nil
+	}
+	for sh.crossings.len() > 0 && (*sh.crossings.first()).isFinished() {
+		sh.crossings.pop()
+	}
+}
+
+// noteMiss counts a message that a member will not get.
+func (sh *Share) noteMiss(l *leg, p *packet.Publish, why outcome) {
+	to := sh.members[l]
+	if to == nil {
+		return
+	}
+	to.Missed++
+	if time.Now().UnixMilli()-to.LossMillis >= 1000 {
+		sh.noteLoss(to, fmt.Sprintf("missed a message on %.128q: %s", p.Topic, why.text))
+	}
+	if p.Retain && why.reason == reasonUnavailable {
+		to.noteMissedValue(string(p.Topic))
+	}
+}

@@ -1,0 +1,230 @@
+package application
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+)
+
+const (
+	// usualQueue is how many messages Mosquitto and EMQX queue for a session by default.
+	usualQueue = 1000
+	// maxMissedTopics bounds the retained topics that a gateway remembers for an absent member.
+	maxMissedTopics = 100_000
+	maxNoteBytes    = 500 // of a text in the tables
+	// stopPause is how long a gateway that could not store a stop waits before it carries the topic again.
+	stopPause = time.Minute
+)
+
+// member is what a Share knows of one of its legs. The session's lock guards it.
+type member struct {
+	fsm.ShareMember
+	lane           fsm.DeviceKey
+	joined         bool // it has confirmed the subscription at some time
+	fresh, founder bool // it is new to the shared topic; so were all others
+	late           bool // it has not answered for a while
+	received, sent uint64
+	values         map[string]*message // the latest unfinished retained copy for it, by topic
+	missedTopics   map[string]bool     // why it is Outdated; nil if that is not known
+	setbacks       int                 // counts the events after which it must be filled again
+	fillProblem    string
+	warning        string
+
+	progress uint64 // of its link, at the time moved
+	moved    time.Time
+	lastID   uint16 // of its last message
+	inRow    int    // messages with consecutive identifiers
+	queued   int    // messages since it last had no queue
+}
+
+// ShareStatus describes a shared topic that this gateway carries.
+type ShareStatus struct {
+	Stop    string // why this gateway has stopped it
+	Members []MemberStatus
+}
+
+// MemberStatus describes one broker of a shared topic.
+type MemberStatus struct {
+	fsm.ShareMember
+	Name             string
+	Connected        bool
+	Starting         bool // the first attempt to subscribe is under way
+	Received, Sent   uint64
+	Problem, Warning string
+}
+
+// addMember takes over what the last gateway knew of a leg. The caller holds the session's lock.
+func (sh *Share) addMember(l *leg) {
+	stored := cmp.Or(sh.findStored(sh.srv.opts.Tables.Topology()), sh.topic)
+	state, joined := stored.Member(l.place)
+	m := &member{
+		ShareMember: state, joined: joined, fresh: !joined, founder: len(stored.Members) == 0,
+		lane: fsm.DeviceKey(fmt.Sprint("\x00share", l.place)), values: map[string]*message{}, moved: time.Now(),
+	}
+	m.Outdated = m.Outdated || !joined
+	l.owesClean = !joined && !m.founder // a session from an earlier membership would replay old messages
+	sh.members[l] = m
+}
+
+// noteLink looks at the CONNACK of a member. The caller holds the session's lock.
+func (sh *Share) noteLink(k *link) {
+	m := sh.members[k.leg]
+	if m == nil {
+		return
+	}
+	m.late, m.progress, m.moved, m.inRow, m.queued = false, 0, time.Now(), 0, 0
+	if m.joined && !k.sessionPresent {
+		m.Filled = false
+		if m.setbacks++; k.version == mqtt.V5 {
+			sh.noteLoss(m, "had lost the gateway's session, so messages that were published there meanwhile did not cross")
+		}
+	}
+}
+
+// watchQueue looks for signs that a broker's queue has overflowed, which brokers do not report. Mosquitto numbers a
+// message before it drops it, so a gap counts those. Other brokers show only how long the queue was. The caller holds the
+// session's lock.
+func (sh *Share) watchQueue(k *link, id uint16) {
+	m := sh.members[k.leg]
+	if m == nil {
+		return
+	}
+	gap := (int(id) - int(m.lastID) - 1 + 65535) % 65535
+	switch m.lastID = id; {
+	case gap == 0:
+		m.inRow++
+	case m.inRow >= usualQueue-1 && gap < 1<<15:
+		m.Dropped += uint64(gap)
+		sh.noteLoss(m, fmt.Sprintf("dropped %d messages before the gateway fetched them; raise its queue limit", gap))
+	default:
+		m.inRow = 0
+	}
+	if k.probe.proofs > 0 || !k.sessionPresent {
+		return
+	}
+	if m.queued++; m.queued == usualQueue {
+		m.warning = fmt.Sprintf("had %d or more messages queued at %s; it has dropped those beyond its queue limit",
+			usualQueue, time.Now().UTC().Format(time.RFC3339))
+	}
+}
+
+func (sh *Share) noteLoss(m *member, text string) {
+	now := time.Now().UnixMilli()
+	if now-m.LossMillis > time.Minute.Milliseconds() {
+		sh.log.Warn("shared topic loses messages", "broker", sh.srv.opts.Tables.Topology().LegName(m.Leg), "detail", text)
+	}
+	m.LossMillis, m.Loss = now, cutText(text, maxNoteBytes)
+}
+
+// noteDrop makes it visible that a message of this link was acknowledged and will never arrive. The caller holds the
+// session's lock.
+func (k *link) noteDrop(reason, text string) {
+	if sh := k.session.share; sh == nil {
+		k.session.noteDrop(reason, text)
+	} else if m := sh.members[k.leg]; m != nil {
+		m.Dropped++
+		sh.noteLoss(m, text)
+	}
+}
+
+func (m *member) noteMissedValue(topic string) {
+	if !m.Outdated {
+		m.missedTopics = map[string]bool{}
+	}
+	m.Filled, m.Outdated = false, true
+	if m.setbacks++; len(m.missedTopics) >= maxMissedTopics {
+		m.missedTopics = nil
+	} else if m.missedTopics != nil {
+		m.missedTopics[topic] = true
+	}
+}
+
+// watchMembers notices members that do not answer. The caller holds the session's lock.
+func (sh *Share) watchMembers() {
+	maps.DeleteFunc(sh.members, func(l *leg, _ *member) bool { return !slices.Contains(sh.legs, l) })
+	anyLate := false
+	for l, m := range sh.members {
+		if k := l.link; k != nil && (k.progress != m.progress || len(k.inFlight)+k.waiting.len() == 0) {
+			m.progress, m.moved = k.progress, time.Now()
+		}
+		m.late = time.Since(m.moved) > sh.srv.timers.check
+		m.joined = m.joined || l.link != nil && l.subscribed
+		anyLate = anyLate || m.late
+	}
+	if anyLate {
+		for _, c := range slices.Clone(sh.crossings.items[sh.crossings.head:]) {
+			sh.review(c)
+		}
+		sh.changed.Broadcast()
+	}
+	sh.deliverMessages()
+}
+
+// saveMembers keeps the tables up to date for the next gateway, until the Share ends.
+func (sh *Share) saveMembers() {
+	for wait := sh.srv.timers.retry; pause(sh.ctx, wait); {
+		if wait = sh.srv.timers.retry; sh.writeMembers(sh.ctx) {
+			wait = sh.srv.timers.check
+		}
+	}
+}
+
+// writeMembers reports whether there was anything to write. After a failure, the next call tries again.
+func (sh *Share) writeMembers(ctx context.Context) bool {
+	sh.mu.Lock()
+	note := &fsm.NoteSharedTopic{ID: sh.topic.ID, Stop: sh.stopReason}
+	for _, l := range sh.legs {
+		if m := sh.members[l]; m.joined || m.Missed > 0 {
+			note.Members = append(note.Members, m.ShareMember)
+		}
+	}
+	sh.mu.Unlock()
+	slices.SortFunc(note.Members, func(a, b fsm.ShareMember) int { return compareAge(a.Leg, b.Leg) })
+	stored := sh.findStored(sh.srv.opts.Tables.Topology())
+	if stored == nil || stored.Stopped != "" || sh.findEnding() == endTakenOver ||
+		note.Stop == "" && slices.Equal(stored.Members, note.Members) {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, sh.srv.timers.write/3)
+	defer cancel()
+	if _, err := sh.srv.opts.Log.Propose(ctx, note); err != nil {
+		sh.log.Debug("members of shared topic not stored", "error", err)
+	}
+	return true
+}
+
+// Status describes the members, in the order of the tables.
+func (sh *Share) Status() ShareStatus {
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	status := ShareStatus{Stop: sh.stopReason}
+	for _, described := range sh.describeLegs() {
+		out := MemberStatus{Name: described.Name, Connected: described.Connected, Problem: described.Problem}
+		l := sh.findLeg(described.Leg)
+		if out.Leg = described.Leg; l == nil {
+			out.Starting = len(sh.legs) < maxLegs
+			status.Members = append(status.Members, out)
+			continue
+		}
+		m, k := sh.members[l], l.link
+		out.ShareMember, out.Received, out.Sent, out.Warning = m.ShareMember, m.received, m.sent, m.warning
+		out.Starting = !l.tried || k != nil && len(k.requests) > 0 && len(k.denied) == 0 && !k.hasLasted()
+		switch {
+		case k == nil || out.Problem != "":
+		case m.late:
+			out.Problem = "the broker does not acknowledge messages"
+		case m.fillProblem != "":
+			out.Problem = "it may lack retained values: " + m.fillProblem
+		case k.version != mqtt.V5:
+			out.Warning = "it only receives, because it lacks MQTT 5; messages that are published there do not cross"
+		}
+		status.Members = append(status.Members, out)
+	}
+	return status
+}
