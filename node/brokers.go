@@ -34,6 +34,7 @@ type brokerList struct {
 	wanted, applied []string
 	first           bool        // the tables had no cluster, so the policy is set too
 	pending         atomic.Bool // the tables do not have the difference yet
+	shares          shareList   // applied after the brokers
 }
 
 func (b *brokerList) load(dataDir string, wanted []string) error {
@@ -76,7 +77,7 @@ func (b *brokerList) planCluster(topo *fsm.Topology) *fsm.PutCluster {
 	return put
 }
 
-// applyBrokers retries until the tables have the brokers or refuse them.
+// applyBrokers retries until the tables have the brokers or refuse them. Then it applies the shared topics.
 func (n *Node) applyBrokers(ctx context.Context) {
 	for n.brokers.pending.Load() && sleep.For(ctx, brokersRetry) {
 		// A new cluster is still raising its feature level, on which the ring depends.
@@ -99,6 +100,7 @@ func (n *Node) applyBrokers(ctx context.Context) {
 		}
 		n.brokers.pending.Store(false)
 	}
+	n.applyShares(ctx)
 }
 
 // awaitBrokerNodes waits until the leader's discovery has turned the addresses into nodes, which devices need.

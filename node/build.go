@@ -44,6 +44,9 @@ func New(c Config, o Options) (*Node, error) {
 	if err := n.brokers.load(c.DataDir, o.Brokers); err != nil {
 		return nil, err
 	}
+	if err := n.brokers.shares.load(c.DataDir, c.Share); err != nil {
+		return nil, err
+	}
 	// Each step uses the parts of the steps before it, and adds the calls that its own parts answer to mux.
 	mux := rpc.Mux{}
 	for _, build := range []func(Options, rpc.Mux) error{

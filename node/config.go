@@ -36,6 +36,7 @@ type Config struct {
 	Peer         peer.Config     `yaml:"peer"`
 	Upstream     driver.Config   `yaml:"upstream"`
 	Bootstrap    BootstrapConfig `yaml:"bootstrap"`
+	Share        []string        `yaml:"share,omitempty"` // topic filters that all brokers share
 	Shutdown     ShutdownConfig  `yaml:"shutdown"`
 	Upgrade      upgrade.Config  `yaml:"upgrade"`
 	Backup       BackupConfig    `yaml:"backup"`
@@ -200,6 +201,7 @@ func (c *Config) Validate() error {
 	if _, err := route.ParseIdentity(c.Bootstrap.Identity); err != nil {
 		errs = append(errs, fmt.Errorf("bootstrap.identity: %w", err))
 	}
+	errs = append(errs, validateShares(c.Share))
 	seed := fsm.PutSettings{Identity: &c.Bootstrap.Identity, Unknown: c.Bootstrap.policy()}
 	if err := seed.Validate(); err != nil {
 		errs = append(errs, fmt.Errorf("bootstrap: %w", err))

@@ -18,7 +18,7 @@ var guardedKeys = strings.Fields(`data_dir connects_per_second
 	listeners.connects_per_source listeners.new_devices_per_source api.tls api.tokens_file
 	peer.tls.cert_file peer.tls.key_file peer.tls.ca_file peer.gossip_keys_file peer.gossip_allow peer.join peer.expect
 	peer.auto_tls peer.invite_file upstream.allow bootstrap.identity bootstrap.unknown.policy backup.dir
-	webhook.url webhook.secret_file webhook.ca_file registry.secret_file registry.ca_file`)
+	webhook.url webhook.secret_file webhook.ca_file registry.secret_file registry.ca_file share`)
 
 var listIndex = regexp.MustCompile(`\[[0-9]+\]`)
 

@@ -42,6 +42,8 @@ func (n *Node) ready() []string {
 		why = append(why, "this gateway is still registering with its cluster")
 	case n.brokers.pending.Load():
 		why = append(why, "the tables do not have the brokers of --broker yet")
+	case n.brokers.shares.pending.Load():
+		why = append(why, "the topics of --share are not shared yet")
 	}
 	return why
 }

@@ -66,10 +66,14 @@ a test. A broker that is not up yet is only a warning. So is a channel that cann
 			}
 		}
 		done := fmt.Sprintf("cluster %s added", cell(args[0]))
-		return nameFlags(c, a.runWrite(ctx, w, done, func(o client.WriteOptions) (client.WriteResult, error) {
+		err := a.runWrite(ctx, w, done, func(o client.WriteOptions) (client.WriteResult, error) {
 			o.IfNoneMatch = true
 			return cl.PutCluster(ctx, args[0], spec, o)
-		}))
+		})
+		if err == nil {
+			a.warnOfIndependentNodes(&spec)
+		}
+		return nameFlags(c, err)
 	})
 }
 

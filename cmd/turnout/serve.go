@@ -38,9 +38,11 @@ SIGUSR2 hands listeners and sessions to the program that is now at its path, lik
 Flags override the environment, and the environment overrides the file. Every key of the file has a variable: for peer.expect it is
 TURNOUT_PEER__EXPECT. Without --config, the gateway reads the file in TURNOUT_CONFIG.
 
-With --broker, no file is needed: the brokers become the nodes of the cluster "default", which takes all devices.`,
+With --broker, no file is needed: the brokers become the nodes of the cluster "default", which takes all devices.
+Devices on different brokers hear each other only on the topics of --share.`,
 		Example: `  turnout serve --broker 127.0.0.1:1883 --listen :1884
   turnout serve --broker 10.0.0.9:1883 --listen-applications 127.0.0.1:1885   # and a port for backends
+  turnout serve --broker 10.0.0.8 --broker 10.0.0.9 --share 'groups/#'
   turnout serve --broker 10.0.0.9:1883 --auto-tls --peer 10.0.0.1:7400   # the first of several gateways
   turnout serve --invite-file invite                                     # each further one`,
 		Args: cobra.NoArgs,
@@ -77,7 +79,7 @@ type keyFlags struct {
 	file, name, dataDir, api, peer, logLevel string
 	listen, inviteFile                       string
 	autoTLS                                  bool
-	join                                     []string
+	join, share                              []string
 	expect                                   int
 }
 
@@ -93,6 +95,7 @@ func (a *app) configFlags(c *cobra.Command) (load func() (node.Config, error)) {
 	f.StringSliceVar(&k.join, "join", nil, "gossip `ADDRESS` of a gateway to join; may be repeated (peer.join)")
 	f.IntVar(&k.expect, "expect", 0, "`NUMBER` of gateways that start a new cluster together (peer.expect)")
 	f.StringVar(&k.listen, "listen", "", "`ADDRESS` for devices, host:port or :port, plain MQTT (replaces listeners)")
+	f.StringArrayVar(&k.share, "share", nil, "topic `FILTER` whose messages reach all brokers; may be repeated (share)")
 	f.BoolVar(&k.autoTLS, "auto-tls", false, "create an authority, so that gateways can be invited (peer.auto_tls)")
 	f.StringVar(&k.inviteFile, "invite-file", "", "`FILE` with an invite, or use TURNOUT_INVITE (peer.invite_file)")
 	f.StringVar(&k.logLevel, "log-level", "", "`LEVEL`: debug, info, warn or error (log.level)")
@@ -126,6 +129,7 @@ func (k *keyFlags) assignments(changed func(string) bool) []string {
 	set("join", "PEER__JOIN", k.join)
 	set("expect", "PEER__EXPECT", k.expect)
 	set("listen", "LISTENERS", []map[string]string{{"name": "mqtt", "address": k.listen}})
+	set("share", "SHARE", k.share)
 	set("auto-tls", "PEER__AUTO_TLS", k.autoTLS)
 	set("invite-file", "PEER__INVITE_FILE", k.inviteFile)
 	set("log-level", "LOG__LEVEL", k.logLevel)
@@ -213,6 +217,9 @@ func (a *app) runGateway(
 			if n.Ready() {
 				checkReady = nil
 				fmt.Fprintln(a.stdout, readyText(&cfg, n.Addresses().API))
+				for _, text := range n.ListStartWarnings() {
+					fmt.Fprintln(a.stdout, "turnout: warning:", text)
+				}
 			}
 			continue
 		case sig := <-signals:

@@ -74,6 +74,7 @@ func TestRefusedQuickStarts(t *testing.T) {
 		{"", "--broker ::1", "brackets"},
 		{"", "--broker localhost:70000", "1 to 65535"},
 		{"", "--broker localhost --listen :1883", "another port with --listen"},
+		{"", "--share a#", "share[0]: + must be a whole level"},
 		{"", "--listen-applications :1885", "name its users with --application-user"},
 		{"", "--listen-applications 1885", "--listen-applications must be HOST:PORT"},
 		{"", "--listen-applications=", "--listen-applications must be HOST:PORT"},
