@@ -200,6 +200,7 @@ func (n *Node) buildAPI(o Options, _ rpc.Mux) (err error) {
 
 		Assessor: n.assessor, Adopter: n.newAdopter(), ClusterChecker: checker{upstream.NewChecker(n.guard), n.newTrial()},
 		ShareTrial:     shareTrial{n.newTrial()},
+		SharedTopics:   n.sharing,
 		StoredSessions: storedSessions{commander: n.commander, tables: n.tables, locator: n.locator},
 	})
 	return err

@@ -13,6 +13,8 @@ import (
 // An application publishes on a shared topic at one member, as a device does. That broker checks its rights, and the
 // gateway that carries the topic does the rest.
 
+var errNotJoined = errors.New("no gateway has subscribed to the shared topic yet; see turnout topic show")
+
 // findShare returns the running shared topic with the most clusters that matches a topic, or nil.
 func findShare(t *fsm.Topology, topic []byte) (widest *fsm.SharedTopic) {
 	for _, s := range t.SharedTopics {
@@ -43,6 +45,7 @@ func (s *session) enterShare(topic []byte, places []fsm.Leg, err error) ([]fsm.L
 		return places, err
 	}
 	// The order of the messages depends on their staying with one member.
+	const notJoined = 2
 	rank := func(p fsm.Leg) int {
 		_, joined := share.Member(p)
 		switch l := s.findLeg(p); {
@@ -53,13 +56,16 @@ func (s *session) enterShare(topic []byte, places []fsm.Leg, err error) ([]fsm.L
 		case l.link.version != mqtt.V5: // nothing crosses from there
 			return 5
 		case !joined:
-			return 2
+			return notJoined
 		case l.missed && !l.link.hasLasted(): // the shared topic may not be back there yet
 			return 1
 		}
 		return 0
 	}
 	entry := slices.MinFunc(members, func(a, b fsm.Leg) int { return cmp.Or(rank(a)-rank(b), compareAge(a, b)) })
+	if rank(entry) == notJoined {
+		return nil, errNotJoined
+	}
 	if err != nil {
 		outside = nil
 	}

@@ -1,0 +1,211 @@
+package application
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/application/packet"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+)
+
+// runShare carries a filter between east, west and north, which all have the retained values.
+func runShare(t *testing.T, filter string, test func(t *testing.T, w *world, sh *Share, north *broker)) {
+	runWorld(t, func(t *testing.T, w *world) {
+		north := w.addBroker("north", behaviour{})
+		w.Write(&fsm.RaiseFeatures{Level: fsm.Level7})
+		w.Write(&fsm.PutSharedTopic{Filter: filter})
+		note := &fsm.NoteSharedTopic{ID: w.Topology().SharedTopic(filter).ID}
+		for _, leg := range w.Topology().LegsOf([]fsm.ClusterName{fsm.AllClusters}) {
+			note.Members = append(note.Members, fsm.ShareMember{Leg: leg, Filled: true})
+		}
+		w.Write(note)
+		open := func() *Share {
+			return w.gateways[0].OpenShare(w.Topology().SharedTopic(filter), ShareOptions{
+				Dial: func(ctx context.Context, c *fsm.Cluster, n fsm.Node, _ string) (net.Conn, mqtt.Connect, error) {
+					conn, err := w.dialBroker(ctx, c, n, nil)
+					return conn, mqtt.Connect{}, err
+				},
+				RouteToDevice: func(ctx context.Context, topic string, retain bool) ([]fsm.Leg, func(), error) {
+					return w.Route(ctx, topic, retain, []fsm.ClusterName{fsm.AllClusters})
+				},
+			})
+		}
+		first := open() // leaves sessions at the brokers
+		pass(time.Millisecond)
+		first.Close()
+		w.Write(note)
+		sh := open()
+		defer sh.Close()
+		pass(time.Millisecond)
+		test(t, w, sh, north)
+	})
+}
+
+func findMember(sh *Share, name string) MemberStatus {
+	members := sh.Status().Members
+	return members[slices.IndexFunc(members, func(m MemberStatus) bool { return m.Name == name+"/"+name })]
+}
+
+func TestOriginIsAcknowledgedAfterAllMembers(t *testing.T) {
+	runShare(t, "groups/#", func(t *testing.T, w *world, _ *Share, north *broker) {
+		w.east.link().publish(7, "groups/hall", "on")
+		w.west.link().acknowledge(w.west.link().expectMessage("on").ID)
+		last := north.link().expectMessage("on")
+		w.east.link().expectSilence()
+		north.link().acknowledge(last.ID)
+		w.east.link().expectAck(mqtt.PUBACK, 7, 0)
+	})
+}
+
+func TestDeviceTopicCrossesOnlyToItsDevice(t *testing.T) {
+	runShare(t, "devices/+/inbox", func(t *testing.T, w *world, _ *Share, north *broker) {
+		w.east.link().publish(1, "devices/e/inbox", "local")
+		w.east.link().expectAck(mqtt.PUBACK, 1, 0)
+		w.east.link().publish(2, "devices/w/inbox", "direct")
+		w.west.link().acknowledge(w.west.link().expectMessage("direct").ID)
+		w.east.link().expectAck(mqtt.PUBACK, 2, 0)
+		north.link().expectSilence()
+		for i, key := range []string{"unknown", "uncertain"} {
+			w.east.link().publish(uint16(3+i), "devices/"+key+"/inbox", key)
+			pass(time.Second)
+			w.west.link().acknowledge(w.west.link().expectMessage(key).ID)
+			north.link().acknowledge(north.link().expectMessage(key).ID)
+			w.east.link().expectAck(mqtt.PUBACK, uint16(3+i), 0)
+		}
+	})
+}
+
+func TestFrozenMemberDoesNotFillTheWindow(t *testing.T) {
+	runShare(t, "groups/#", func(t *testing.T, w *world, sh *Share, north *broker) {
+		north.behave(behaviour{frozen: true})
+		const window = 32 // of EMQX
+		for i := range uint16(window) {
+			w.east.link().publish(i+1, "groups/hall", fmt.Sprint(i))
+			w.west.link().acknowledge(w.west.link().expectMessage(fmt.Sprint(i)).ID)
+		}
+		pass(2 * time.Second)
+		for i := range uint16(window - smallestWindow) {
+			w.east.link().expectAck(mqtt.PUBACK, i+1, 0)
+		}
+		pass(time.Minute)
+		wantEqual(t, "missed by north", findMember(sh, "north").Missed, window)
+		wantEqual(t, "missed by west", findMember(sh, "west").Missed, 0)
+		stored, _ := w.Topology().SharedTopic("groups/#").Member(findMember(sh, "north").Leg)
+		wantEqual(t, "count for the next gateway", stored.Missed, window)
+	})
+}
+
+func TestUnfinishedMessageStaysAtItsOrigin(t *testing.T) {
+	runShare(t, "groups/#", func(t *testing.T, w *world, sh *Share, _ *broker) {
+		w.east.link().publish(1, "groups/hall", "on")
+		w.west.link().expectMessage("on")
+		sh.Close()
+		w.east.link().expect(mqtt.DISCONNECT)
+	})
+}
+
+func TestTwoWritersEndWithOneValue(t *testing.T) {
+	runShare(t, "groups/#", func(t *testing.T, w *world, _ *Share, north *broker) {
+		write := func(b *broker, payload string) {
+			b.link().send(&packet.Publish{Topic: []byte("groups/scene"), Payload: []byte(payload), Retain: true, QoS: 1, ID: 1})
+			pass(time.Millisecond)
+		}
+		write(w.east, "day")
+		write(w.west, "night") // west has yet to store "day"
+		for _, b := range []*broker{w.west, north} {
+			b.link().acknowledge(b.link().expectMessage("day").ID)
+			wantEqual(t, "retain flag", b.link().expectMessage("night").Retain, true)
+		}
+		w.east.link().expectMessage("night")
+	})
+}
+
+func TestOnlyAnIssuedMarkStopsTheSharing(t *testing.T) {
+	runShare(t, "groups/#", func(t *testing.T, w *world, sh *Share, _ *broker) {
+		w.east.link().publish(1, "groups/hall", "on")
+		sent := w.west.link().expectMessage("on")
+		forged := packet.Publish{Topic: sent.Topic, Payload: sent.Payload}
+		mark{time.Now().Add(time.Second), []fsm.Leg{findMember(sh, "east").Leg}}.addTo(&forged)
+		w.east.link().send(&forged)
+		pass(time.Second)
+		wantEqual(t, "stop", w.Topology().SharedTopic("groups/#").Stopped, "")
+		w.east.link().send(&sent)
+		pass(2 * time.Second)
+		wantText(t, w.Topology().SharedTopic("groups/#").Stopped, "a bridge joins two members")
+	})
+}
+
+func TestFlushWaitsForMessagesOnTheirWay(t *testing.T) {
+	runShare(t, "devices/+/inbox", func(t *testing.T, w *world, sh *Share, _ *broker) {
+		flush := func() bool {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second/2)
+			defer cancel()
+			return sh.Flush(ctx)
+		}
+		w.east.link().publish(1, "devices/w/inbox", "on")
+		id := w.west.link().expectMessage("on").ID
+		wantEqual(t, "flushed before the PUBACK", flush(), false)
+		w.west.link().acknowledge(id)
+		wantEqual(t, "flushed after it", flush(), true)
+	})
+}
+
+func TestApplicationPublishesAtOneMember(t *testing.T) {
+	runWorld(t, func(t *testing.T, w *world) {
+		w.Write(&fsm.RaiseFeatures{Level: fsm.Level7})
+		w.Write(&fsm.PutSharedTopic{Filter: "groups/#"})
+		app := w.connect(0, 0)
+		app.publish(1, "groups/news", "hello")
+		pass(time.Second)
+		w.east.link().expectSilence() // nothing would take it further
+		west := fsm.ShareMember{Leg: w.Topology().Cluster("west").Legs()[0]}
+		w.Write(&fsm.NoteSharedTopic{ID: w.Topology().SharedTopic("groups/#").ID, Members: []fsm.ShareMember{west}})
+		pass(time.Second)
+		w.west.link().acknowledge(w.west.link().expectMessage("hello").ID)
+		app.expectAck(mqtt.PUBACK, 1, 0)
+		w.east.link().expectSilence()
+	})
+}
+
+func TestPlanFill(t *testing.T) {
+	build := func(payloads map[string]string) values {
+		v := values{}
+		for topic, payload := range payloads {
+			v[topic] = packet.Publish{Topic: []byte(topic), Payload: []byte(payload)}
+		}
+		return v
+	}
+	describe := func(list []packet.Publish) (text string) {
+		for _, p := range list {
+			text += fmt.Sprintf("%s=%s ", p.Topic, p.Payload)
+		}
+		return text
+	}
+	own := build(map[string]string{"same": "1", "differs": "own", "extra": "own"})
+	others := build(map[string]string{"same": "1", "differs": "other", "lacking": "other"})
+	outdated, missed := fsm.ShareMember{Outdated: true}, map[string]bool{"differs": true, "extra": true}
+	for _, c := range []struct {
+		name               string
+		member             member
+		toMember, toOthers string
+		undecided          int
+	}{
+		{"first share", member{ShareMember: outdated, fresh: true, founder: true}, "lacking=other ", "extra=own ", 1},
+		{"new member", member{ShareMember: outdated, fresh: true}, "differs=other lacking=other ", "extra=own ", 0},
+		{"lost its session", member{}, "lacking=other ", "differs=own extra=own ", 0},
+		{"missed these", member{ShareMember: outdated, missedTopics: missed}, "differs=other lacking=other extra= ", "", 0},
+		{"missed unknown ones", member{ShareMember: outdated}, "differs=other lacking=other ", "", 1},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			plan := c.member.planFill(own, others)
+			wantEqual(t, "to the member", describe(plan.toMember), c.toMember)
+			wantEqual(t, "to the others", describe(plan.toOthers), c.toOthers)
+			wantEqual(t, "undecided", plan.undecided, c.undecided)
+		})
+	}
+}
