@@ -18,7 +18,7 @@ const (
 	Extra         Kind = "extra"
 	FalseWill     Kind = "false will"
 	Reordered     Kind = "reordered"
-	Repeated      Kind = "repeated" // a probe, or a message between backends in calm rounds. QoS 1 may repeat others
+	Repeated      Kind = "repeated" // a probe, or in calm rounds a message between backends or on a shared topic
 	WrongRetained Kind = "wrong retained value"
 	WrongStatus   Kind = "wrong status"     // of a device, as a hub finds it retained
 	NoRetainFlag  Kind = "retain flag lost" // on the way to a bridge
@@ -137,6 +137,8 @@ func compareArrivals(h *History, name string, members []string, plain, turnout *
 		case isBridge && sent.Do == Retain && want.live == 0 && got.live > 0:
 			d.Kind = NoRetainFlag
 		case got.live > want.live && (sent.Probe || isBetweenBackends(sent) && turnout.wasCalm(sent.Round, scope.Round, name, sent.From)):
+			d.Kind = Repeated
+		case got.live > max(want.live, 1) && h.mustComeOnce(turnout, sent, members, scope.Round):
 			d.Kind = Repeated
 		}
 		if d.Kind != "" {

@@ -216,7 +216,7 @@ func TestManualHasTheExcusesAndGroups(t *testing.T) {
 	if _, section, _ := strings.Cut(string(text), "## Differences from one broker"); !strings.Contains(section, table+"\n") {
 		t.Errorf("the manual must have exactly this table:\n%s", table)
 	}
-	for _, role := range Roles {
+	for _, role := range AllRoles {
 		if !strings.Contains(string(text), "| `"+string(role)+"` |") {
 			t.Errorf("the manual lacks the role %s", role)
 		}

@@ -46,6 +46,11 @@ func listEMQXRules(h *History) (rules string) {
 {deny, {username, "channel"}, subscribe, ["#"]}.
 `
 	}
+	if h.AccessRules && h.Shares {
+		rules += `{allow, {username, "device"}, all, ["rooms/#"]}.
+{allow, {username, "device"}, publish, ["devices/+/note"]}.
+`
+	}
 	if h.AccessRules {
 		rules += `{allow, {username, "device"}, all, ["devices/${clientid}/#", "serials/#"]}.
 {allow, {username, "device"}, subscribe, ["groups/#"]}.

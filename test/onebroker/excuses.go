@@ -70,6 +70,11 @@ var excuses = []struct {
 		"the order in which it gets the messages of a device that changed brokers",
 		evidence.hasOrderAlarm,
 	},
+	{
+		"the alarm `shared_topic_loss` names the shared topic",
+		"its messages of a round in which a broker stayed down for over 10 s or restarted empty",
+		evidence.hasShareLossAlarm,
+	},
 }
 
 // evidence is a difference with all that is known about it.
@@ -110,7 +115,7 @@ func assignExcuses(h *History, turnout *Record, all []Difference) {
 
 func findExcuse(h *History, turnout *Record, d *Difference, claimed claims) string {
 	e := evidence{d, h, turnout, h.findClient(d.Client), turnout.Sent[d.Payload], claimed}
-	if h.Heeds && d.Kind == Lost && e.sent.Acknowledged {
+	if h.Heeds && d.Kind == Lost && e.sent.Acknowledged && !e.hasShareLossAlarm() {
 		return ""
 	}
 	for _, excuse := range excuses {
@@ -322,6 +327,12 @@ func (e evidence) hasOrderAlarm() bool {
 	namesIt := func(alarm string) bool {
 		return strings.HasPrefix(alarm, "application_order") && strings.Contains(alarm, `"`+e.Client+`"`)
 	}
-	return e.Kind == Reordered && e.client.Application && slices.ContainsFunc(e.record.Alarms, namesIt) &&
-		slices.ContainsFunc(e.record.Connections[findOwner(e.Topic)], func(c *Connection) bool { return c.Began.After(e.sent.At) })
+	if e.Kind != Reordered || !e.client.Application || !slices.ContainsFunc(e.record.Alarms, namesIt) {
+		return false
+	}
+	device := findOwner(e.Topic)
+	if e.history.findShare(e.Topic) != "" && !e.history.findClient(e.sent.From).Application {
+		device = e.sent.From
+	}
+	return slices.ContainsFunc(e.record.Connections[device], func(c *Connection) bool { return c.Began.After(e.sent.At) })
 }

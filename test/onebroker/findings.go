@@ -94,7 +94,15 @@ func (e evidence) wasLeftAtBroker() bool {
 	if e.isAboutValue() || e.client.Application || e.Client == pool {
 		device = findOwner(e.Topic)
 	}
-	toDevice := device == e.Client || e.isAboutValue()
+	isShared := e.sent != nil && e.history.findShare(e.Topic) != ""
+	if isShared && !e.history.findClient(e.sent.From).Application && e.wasDeviceLeftAtBroker(e.sent.From, false) {
+		return true
+	}
+	return e.wasDeviceLeftAtBroker(device, device == e.Client || e.isAboutValue())
+}
+
+// wasDeviceLeftAtBroker is wasLeftAtBroker for one device: the receiver or owner if toDevice, or else the publisher.
+func (e evidence) wasDeviceLeftAtBroker(device string, toDevice bool) bool {
 	leftBehind := func(w *Warning) bool {
 		after := w.Shown
 		if w.Kind != "sessions_left" && w.Kind != "sessions_unrecorded" { // it may be at its new broker already

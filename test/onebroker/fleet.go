@@ -79,7 +79,10 @@ func (f *fleet) start(ctx context.Context) (err error) {
 	if err := runTogether(tasks); err != nil {
 		return err
 	}
-	return f.addClusters(ctx)
+	if err := f.addClusters(ctx); err != nil {
+		return err
+	}
+	return f.shareTopics(ctx)
 }
 
 func (f *fleet) configureGateways() (err error) {
@@ -98,7 +101,7 @@ func (f *fleet) configureGateways() (err error) {
 			return err
 		}
 	}
-	files := map[string]string{"channel": "channel:" + password, "api": apiLogin}
+	files := map[string]string{"channel": "channel:" + password, "application": "application:" + password, "api": apiLogin}
 	for name, g := range f.gateways {
 		advertise := g.peer
 		if f.network != nil {

@@ -22,6 +22,7 @@ type History struct {
 	LateCarrying bool     `json:"late_carrying,omitempty"` // the devices connect before carrying is turned on
 	Stated       bool     `json:"stated,omitempty"`        // the operator then states their subscriptions
 	Uncarried    string   `json:"uncarried,omitempty"`     // a cluster that does not carry sessions
+	Shares       bool     `json:"shares,omitempty"`        // the operator shares sharedFilters before the clients connect
 	Roles        []Role   `json:"roles,omitempty"`         // for the reader; the clients and steps have them already
 	Clients      []Client `json:"clients"`
 	Rounds       [][]Step `json:"rounds"`
@@ -39,9 +40,10 @@ type Client struct {
 	AcksLate    bool     `json:"acks_late,omitempty"` // it takes and acknowledges each message after ackDelay
 	Impatient   bool     `json:"impatient,omitempty"` // it waits only shortTimeout for the first CONNACK after its sleep
 	Acks        Acks     `json:"acks,omitempty"`
-	Resends     bool     `json:"resends,omitempty"`   // it repeats unacknowledged messages on its next connection
-	Bridge      bool     `json:"bridge,omitempty"`    // it sets bit 0x80 of the protocol level, as a Mosquitto bridge does
-	Announces   bool     `json:"announces,omitempty"` // it retains its status at each connect, and its will replaces that
+	Resends     bool     `json:"resends,omitempty"`     // it repeats unacknowledged messages on its next connection
+	Bridge      bool     `json:"bridge,omitempty"`      // it sets bit 0x80 of the protocol level, as a Mosquitto bridge does
+	Announces   bool     `json:"announces,omitempty"`   // it retains its status at each connect, and its will replaces that
+	SharesWill  bool     `json:"shares_will,omitempty"` // its will goes to a shared topic
 }
 
 // Acks says when an application acknowledges a message.
@@ -205,6 +207,9 @@ func serialTopic(device string) string { return "serials/sn" + strings.TrimPrefi
 func findOwner(topic string) string {
 	if serial, ok := strings.CutPrefix(topic, "serials/sn"); ok {
 		return "meter-" + serial
+	}
+	if device, ok := strings.CutPrefix(topic, willPrefix); ok {
+		return device
 	}
 	if levels := strings.Split(topic, "/"); levels[0] == "devices" {
 		return levels[1]

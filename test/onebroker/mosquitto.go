@@ -61,7 +61,7 @@ func (f *fleet) newMosquitto(ctx context.Context, node string) (broker, error) {
 	}
 	window := 20
 	// In a resumed session, Mosquitto 2.0.11 lets a new message overtake those beyond its window.
-	if f.history.Broadcast || f.history.has(Flood) {
+	if f.history.Broadcast || f.history.Shares || f.history.has(Flood) {
 		window = 5000
 	}
 	return &mosquitto{options: harness.MosquittoWithOptions{
@@ -81,6 +81,9 @@ func listMosquittoRules(h *History) string {
 	}
 	if h.AccessRules {
 		device = "topic read groups/#\ntopic readwrite serials/#\ntopic write devices/+/inbox\n"
+		if h.Shares {
+			device += "topic readwrite rooms/#\ntopic write devices/+/note\n"
+		}
 	}
 	return "pattern readwrite devices/%c/#\nuser application\n" + all + "user channel\n" + channel + "user device\n" + device
 }

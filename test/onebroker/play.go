@@ -181,7 +181,7 @@ func (g *game) playEnding(ctx context.Context) error {
 
 // probe sends messages that must arrive, and only once. Earlier probes become ordinary messages.
 func (g *game) probe(ctx context.Context) error {
-	var steps []Step
+	steps := g.listSharedProbes()
 	for _, c := range g.Clients {
 		for _, topic := range []string{deviceTopic(c.ID, "commands"), groupTopic} {
 			if step := (Step{Do: Publish, Who: sender, What: topic}); slices.Contains(c.Filters, topic) && !slices.Contains(steps, step) {
@@ -276,13 +276,15 @@ func (g *game) compareRetained(ctx context.Context, ending bool) error {
 			}
 		}()
 	}
+	filters := []string{deviceTopic("+", "config"), deviceTopic("+", "state")}
+	if g.Shares {
+		filters = append(filters, sceneTopic, deviceTopic("+", noteLeaf))
+	}
 	var failure error
 	err := g.retry(ctx, func() error {
 		var tasks []func() error
 		for _, s := range []*side{g.plain, g.turnout} {
-			tasks = append(tasks, func() error {
-				return s.inspect(ctx, inspector, deviceTopic("+", "config"), deviceTopic("+", "state"))
-			})
+			tasks = append(tasks, func() error { return s.inspect(ctx, inspector, filters...) })
 			if g.hasHub() {
 				tasks = append(tasks, func() error { return s.inspect(ctx, hub, deviceTopic("+", statusLeaf)) })
 			}

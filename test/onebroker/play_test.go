@@ -177,8 +177,8 @@ func listHistories(t *testing.T, yield func(name string, h History) bool) {
 		}
 	}
 	for _, name := range splitList(*roles) {
-		if profile.Roles = append(profile.Roles, Role(name)); name != "none" && !slices.Contains(Roles, Role(name)) {
-			t.Fatalf("-roles: %q is not one of %q", name, Roles)
+		if profile.Roles = append(profile.Roles, Role(name)); name != "none" && !slices.Contains(AllRoles, Role(name)) {
+			t.Fatalf("-roles: %q is not one of %q", name, AllRoles)
 		}
 	}
 	end, ranges := time.Now().Add(*duration), splitList(*seeds)

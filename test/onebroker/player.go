@@ -80,7 +80,7 @@ func (p *player) beginAttempt(again bool) login {
 		r.Connections[p.ID] = append(r.Connections[p.ID], c)
 	})
 	if !p.Application {
-		l.user, l.will = "device", &message{topic: deviceTopic(p.ID, "will"), payload: c.Will}
+		l.user, l.will = "device", &message{topic: p.findWillTopic(), payload: c.Will}
 	}
 	if p.Announces {
 		l.will = &message{topic: deviceTopic(p.ID, statusLeaf), payload: offline, retain: true}
@@ -270,7 +270,7 @@ func (p *player) die(ctx context.Context) error {
 			p.endAttempt(findEnding(err))
 			continue
 		}
-		name, _ := p.side.noteSent(Step{Do: Die, Who: p.ID, What: deviceTopic(p.ID, "will")})
+		name, _ := p.side.noteSent(Step{Do: Die, Who: p.ID, What: p.findWillTopic()})
 		p.side.note(func(*Record, int) { p.attempt.Death = name })
 		p.endAttempt(Died)
 		c.kill()

@@ -39,7 +39,8 @@ func (p *player) resubscribe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	filters := slices.DeleteFunc(slices.Clone(p.Filters), func(f string) bool { return f != deviceTopic(p.ID, "config") && f != serialTopic(p.ID) })
+	retained := []string{deviceTopic(p.ID, "config"), serialTopic(p.ID), sceneTopic, deviceTopic(p.ID, noteLeaf)}
+	filters := slices.DeleteFunc(slices.Clone(p.Filters), func(f string) bool { return !slices.Contains(retained, f) })
 	if len(filters) == 0 {
 		return nil
 	}

@@ -20,10 +20,14 @@ const (
 	Bridge    Role = "bridge"
 	Hub       Role = "hub"
 	Cleaner   Role = "cleaner"
+	Panel     Role = "panel"
 )
 
-// Roles are all roles.
+// Roles are the roles that seeds draw.
 var Roles = []Role{Collector, Forgetter, Responder, Overlap, Scheduler, Service, Bridge, Hub, Cleaner}
+
+// AllRoles also has the roles that a history gets only on request.
+var AllRoles = append(slices.Clone(Roles), Panel)
 
 // roleRarity says that one in so many seeds draws a role.
 const roleRarity = 4
@@ -37,11 +41,11 @@ type casting struct {
 }
 
 func addRoles(h *History, seed uint64, p Profile) {
-	for _, role := range Roles {
+	for _, role := range AllRoles {
 		stream := fnv.New64()
 		stream.Write([]byte(role))
 		c := casting{rand.New(rand.NewPCG(seed, stream.Sum64())), h, p}
-		drawn := c.IntN(roleRarity) == 0 && p.Roles == nil
+		drawn := c.IntN(roleRarity) == 0 && p.Roles == nil && slices.Contains(Roles, role)
 		if (drawn || slices.Contains(p.Roles, role)) && c.add(role) {
 			h.Roles = append(h.Roles, role)
 		}
@@ -68,6 +72,8 @@ func (c casting) add(role Role) bool {
 		return c.addBridge()
 	case Hub:
 		return c.addHub()
+	case Panel:
+		return c.addPanel()
 	}
 	return c.addCleaner()
 }
@@ -185,6 +191,11 @@ func (c casting) addHub() bool {
 	for i := range c.Clients {
 		c.Clients[i].Announces = slices.Contains(devices, c.Clients[i].ID)
 	}
+	c.replaceSleepWithDeath(devices)
+	return len(devices) > 0
+}
+
+func (c casting) replaceSleepWithDeath(devices []string) {
 	for _, round := range c.Rounds {
 		for i, s := range round {
 			if s.Do == Sleep && slices.Contains(devices, s.Who) {
@@ -192,7 +203,6 @@ func (c casting) addHub() bool {
 			}
 		}
 	}
-	return len(devices) > 0
 }
 
 // addCleaner deletes values that devices have retained, in rounds in which nobody else writes them.

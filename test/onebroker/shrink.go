@@ -131,6 +131,9 @@ func compact(h History) History {
 // and connections. It is a guess, which saves many plays if it still fails.
 func Narrow(h History, d Difference, lastRound int) History {
 	isRelated := func(c Client) bool {
+		if h.findShare(d.Topic) != "" && !c.Application { // any device may have published there
+			return true
+		}
 		return c.ID == sender || c.ID == d.Client || c.ID == findOwner(d.Topic) || c.isInPool() && h.findClient(d.Client).ID == ""
 	}
 	return compact(applyEdits(h, func(h *History) {

@@ -118,6 +118,9 @@ func (s *side) noteSent(step Step) (payload string, sent *Sent) {
 	if step.Do == Delete && hasLeaf(step.What, "state") { // the writes of a topic have one order, whoever deletes it
 		stream = findOwner(step.What) + ">" + step.What
 	}
+	if step.What == sceneTopic || hasLeaf(step.What, noteLeaf) { // these have many writers, one in a round
+		stream = "anybody>" + step.What
+	}
 	s.note(func(r *Record, round int) {
 		s.numbers[stream]++
 		sent = &Sent{Do: step.Do, From: step.Who, Topic: step.What, Stream: stream, Number: s.numbers[stream], Round: round, At: time.Now()}

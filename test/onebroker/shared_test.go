@@ -1,0 +1,68 @@
+package onebroker
+
+import (
+	"reflect"
+	"slices"
+	"testing"
+)
+
+// sharesB lets another device publish the message "b" on a shared topic, and ends the probe.
+func sharesB(h *History, r *Record) {
+	h.Shares, h.Clients[0].Filters = true, []string{roomTopic}
+	r.Sent["b"].From, r.Sent["b"].Topic, r.Sent["b"].Stream = "meter-2", roomTopic, roomTopic
+	r.receive(meter, "a", "b", "probe")
+	r.receive(billing, "up 1", "up 2", "b")
+}
+
+func TestSharedMessageComesOnce(t *testing.T) {
+	twice, twiceToBilling := gets(meter, "a", "b", "b", "probe"), gets(billing, "up 1", "up 2", "b", "b")
+	retained := func(_ *History, r *Record) { r.Sent["b"].Do = Retain }
+	checkVerdicts(t, sharesB, map[string]verdict{
+		"once":                          {},
+		"twice":                         {Repeated, false, []change{twice}},
+		"during a fault":                {"", false, []change{twice, killsGateway}},
+		"during a carry":                {"", false, []change{twice, returns(1, 9, true)}},
+		"long after a carry":            {Repeated, false, []change{twice, returns(0, 30, true)}},
+		"another client was carried":    {Repeated, false, []change{twiceToBilling, returns(1, 9, true)}},
+		"and took the value along":      {"", false, []change{twiceToBilling, returns(1, 9, true), retained}},
+		"a value twice without a carry": {Repeated, false, []change{twiceToBilling, retained}},
+	})
+}
+
+func TestSharedMessageIsLostOnlyWithAnAlarm(t *testing.T) {
+	var (
+		lost, down = gets(meter, "a", "probe"), fails(StopBroker, "w1", 13, holdings{})
+		told       = alarms(`shared_topic_loss: "rooms/#": west/w1 missed a message`)
+		other      = alarms(`shared_topic_loss: "devices/+/inbox": west/w1 missed a message`)
+		heeds      = func(h *History, _ *Record) { h.Heeds = true }
+	)
+	checkVerdicts(t, sharesB, map[string]verdict{
+		"a broker stays down":        {Lost, true, []change{lost, down, told, heeds}},
+		"nobody is told":             {Lost, false, []change{lost, down}},
+		"the alarm is about another": {Lost, false, []change{lost, down, other}},
+		"only a gateway was killed":  {Lost, false, []change{lost, killsGateway, told}},
+	})
+}
+
+func TestPanelAddsSharedTrafficAndLeavesTheRestAlone(t *testing.T) {
+	kept, seen := slices.Concat(operatorSteps, gatewayFaults, brokerFaults, publishSteps), map[Step]bool{}
+	for seed := range uint64(50) {
+		with := Generate(seed, Profile{Rounds: 6, Roles: []Role{Panel}})
+		without := Generate(seed, Profile{Rounds: 6, Roles: []Role{}})
+		for i, round := range with.Rounds {
+			others := slices.DeleteFunc(selectSteps(round, kept...), func(s Step) bool {
+				filter := with.findShare(s.What)
+				if filter != "" && !with.findClient(s.Who).Application {
+					seen[Step{Do: s.Do, What: filter}] = true
+				}
+				return filter != ""
+			})
+			if !reflect.DeepEqual(others, selectSteps(without.Rounds[i], kept...)) {
+				t.Errorf("seed %d: the panel changes round %d", seed, i)
+			}
+		}
+	}
+	if len(seen) != 8 { // QoS 0 and 1, values and deletions, each for the group and for a device
+		t.Errorf("devices take only these steps: %v", seen)
+	}
+}
