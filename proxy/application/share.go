@@ -37,7 +37,8 @@ type Share struct {
 	arrivals  uint64
 	// heldBytes is the memory of the messages that their brokers still have, and lateBytes that of the others.
 	heldBytes, lateBytes int
-	touched              map[string]bool // topics with a live retained message; nil unless a member is being filled
+	touched              map[string]bool      // topics with a live retained message; nil unless a member is being filled
+	written              map[string]lastWrite // by topic, as far as this gateway has seen
 	loops                loopWatch
 	closing              bool
 	stopReason           string

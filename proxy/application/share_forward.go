@@ -50,8 +50,8 @@ func (sh *Share) forwardNext(l *leg) bool {
 		return true
 	}
 	c.mark = mark{time.Now(), append(earlier.earlier, l.place)}
-	if sh.members[l].received++; c.Retain && sh.touched != nil {
-		sh.touched[string(c.Topic)] = true
+	if sh.members[l].received++; c.Retain {
+		sh.noteValue(&c.Publish)
 	}
 	sh.addCrossing(c)
 	if c.parked = sh.watchLoops(c); !c.parked {

@@ -27,6 +27,9 @@ type member struct {
 	fsm.ShareMember
 	lane           fsm.DeviceKey
 	joined         bool // it has confirmed the subscription at some time
+	doubted        bool // it has connected since its values were last compared
+	emptied        bool // it has lost the session since then
+	onlyReceives   bool // it lacks MQTT 5
 	fresh, founder bool // it is new to the shared topic; so were all others
 	late           bool // it has not answered for a while
 	received, sent uint64
@@ -79,9 +82,11 @@ func (sh *Share) noteLink(k *link) {
 		return
 	}
 	m.late, m.progress, m.moved, m.inRow, m.queued = false, 0, time.Now(), 0, 0
-	if m.joined && !k.sessionPresent {
-		m.Filled = false
-		if m.setbacks++; k.version == mqtt.V5 {
+	// A broker queues nothing with QoS 0, and after a crash it returns with the session and the values of its last save.
+	m.doubted, m.onlyReceives = true, k.version != mqtt.V5
+	if m.setbacks++; m.joined && !k.sessionPresent {
+		m.Filled, m.emptied = false, true
+		if k.version == mqtt.V5 {
 			sh.noteLoss(m, "had lost the gateway's session, so messages that were published there meanwhile did not cross")
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -19,29 +20,22 @@ func runShare(t *testing.T, filter string, test func(t *testing.T, w *world, sh 
 		north := w.addBroker("north", behaviour{})
 		w.Write(&fsm.RaiseFeatures{Level: fsm.Level7})
 		w.Write(&fsm.PutSharedTopic{Filter: filter})
-		note := &fsm.NoteSharedTopic{ID: w.Topology().SharedTopic(filter).ID}
-		for _, leg := range w.Topology().LegsOf([]fsm.ClusterName{fsm.AllClusters}) {
-			note.Members = append(note.Members, fsm.ShareMember{Leg: leg, Filled: true})
-		}
-		w.Write(note)
-		open := func() *Share {
-			return w.gateways[0].OpenShare(w.Topology().SharedTopic(filter), ShareOptions{
-				Dial: func(ctx context.Context, c *fsm.Cluster, n fsm.Node, _ string) (net.Conn, mqtt.Connect, error) {
-					conn, err := w.dialBroker(ctx, c, n, nil)
-					return conn, mqtt.Connect{}, err
-				},
-				RouteToDevice: func(ctx context.Context, topic string, retain bool) ([]fsm.Leg, func(), error) {
-					return w.Route(ctx, topic, retain, []fsm.ClusterName{fsm.AllClusters})
-				},
-			})
-		}
-		first := open() // leaves sessions at the brokers
-		pass(time.Millisecond)
-		first.Close()
-		w.Write(note)
-		sh := open()
+		sh := w.gateways[0].OpenShare(w.Topology().SharedTopic(filter), ShareOptions{
+			Dial: func(ctx context.Context, c *fsm.Cluster, n fsm.Node, _ string) (net.Conn, mqtt.Connect, error) {
+				conn, err := w.dialBroker(ctx, c, n, nil)
+				return conn, mqtt.Connect{}, err
+			},
+			RouteToDevice: func(ctx context.Context, topic string, retain bool) ([]fsm.Leg, func(), error) {
+				return w.Route(ctx, topic, retain, []fsm.ClusterName{fsm.AllClusters})
+			},
+		})
 		defer sh.Close()
-		pass(time.Millisecond)
+		pass(4 * time.Second)
+		for _, b := range []*broker{w.east, w.west, north} {
+			b.mu.Lock()
+			b.links = b.links[:1] // the leg, without the listings
+			b.mu.Unlock()
+		}
 		test(t, w, sh, north)
 	})
 }
@@ -140,6 +134,15 @@ func TestOnlyAnIssuedMarkStopsTheSharing(t *testing.T) {
 	})
 }
 
+func TestReconnectedMemberIsComparedAgain(t *testing.T) {
+	runShare(t, "groups/#", func(t *testing.T, _ *world, _ *Share, north *broker) {
+		before := len(north.listLinks())
+		north.link().Close() // it may return from an older save
+		pass(5 * time.Second)
+		wantEqual(t, "a leg and a listing", len(north.listLinks()), before+2)
+	})
+}
+
 func TestFlushWaitsForMessagesOnTheirWay(t *testing.T) {
 	runShare(t, "devices/+/inbox", func(t *testing.T, w *world, sh *Share, _ *broker) {
 		flush := func() bool {
@@ -173,39 +176,55 @@ func TestApplicationPublishesAtOneMember(t *testing.T) {
 }
 
 func TestPlanFill(t *testing.T) {
-	build := func(payloads map[string]string) values {
-		v := values{}
-		for topic, payload := range payloads {
-			v[topic] = packet.Publish{Topic: []byte(topic), Payload: []byte(payload)}
+	const none, written, copied, copiedLater = 0, 1, 2, 3
+	build := func(kind int, payload string) values {
+		v := storedValue{Publish: packet.Publish{Topic: []byte("t"), Payload: []byte(payload)}}
+		if kind >= copied {
+			v.copied = time.Unix(int64(kind), 0)
 		}
-		return v
-	}
-	describe := func(list []packet.Publish) (text string) {
-		for _, p := range list {
-			text += fmt.Sprintf("%s=%s ", p.Topic, p.Payload)
+		if kind == none {
+			return nil
 		}
-		return text
+		return values{"t": v}
 	}
-	own := build(map[string]string{"same": "1", "differs": "own", "extra": "own"})
-	others := build(map[string]string{"same": "1", "differs": "other", "lacking": "other"})
-	outdated, missed := fsm.ShareMember{Outdated: true}, map[string]bool{"differs": true, "extra": true}
+	outdated := fsm.ShareMember{Outdated: true}
+	missed := func(topic string) member {
+		return member{ShareMember: outdated, missedTopics: map[string]bool{topic: true}}
+	}
 	for _, c := range []struct {
-		name               string
-		member             member
-		toMember, toOthers string
-		undecided          int
+		name       string
+		member     member
+		own, other int
+		last       lastWrite
+		want       string
 	}{
-		{"first share", member{ShareMember: outdated, fresh: true, founder: true}, "lacking=other ", "extra=own ", 1},
-		{"new member", member{ShareMember: outdated, fresh: true}, "differs=other lacking=other ", "extra=own ", 0},
-		{"lost its session", member{}, "lacking=other ", "differs=own extra=own ", 0},
-		{"missed these", member{ShareMember: outdated, missedTopics: missed}, "differs=other lacking=other extra= ", "", 0},
-		{"missed unknown ones", member{ShareMember: outdated}, "differs=other lacking=other ", "", 1},
+		{"lacking", member{}, none, written, lastWrite{}, "gets other"},
+		{"first share", member{ShareMember: outdated, fresh: true, founder: true}, written, written, lastWrite{}, "undecided"},
+		{"new member", member{ShareMember: outdated, fresh: true}, written, written, lastWrite{}, "gets other"},
+		{"only at a new member", member{ShareMember: outdated, fresh: true}, written, none, lastWrite{}, "gives own"},
+		{"written after a restart", member{emptied: true}, written, written, lastWrite{queued: true}, "gives own"},
+		{"back from an older save", member{}, written, copied, lastWrite{queued: true}, "gets other"},
+		{"written here with QoS 0", member{}, written, copied, lastWrite{}, "gives own"},
+		{"written there with QoS 0", member{}, copied, written, lastWrite{}, "gets other"},
+		{"written at both", member{}, written, written, lastWrite{}, "undecided"},
+		{"older copy", member{}, copied, copiedLater, lastWrite{}, "gets other"},
+		{"newer copy", member{}, copiedLater, copied, lastWrite{}, "gives own"},
+		{"missed", missed("t"), written, written, lastWrite{}, "gets other"},
+		{"missed another", missed("u"), written, none, lastWrite{}, "gives own"},
+		{"missed deletion", missed("t"), written, none, lastWrite{deletes: true}, "gets "},
+		{"no proof of a deletion", member{ShareMember: outdated}, copied, none, lastWrite{}, "undecided"},
+		{"without MQTT 5", member{onlyReceives: true}, written, none, lastWrite{}, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			plan := c.member.planFill(own, others)
-			wantEqual(t, "to the member", describe(plan.toMember), c.toMember)
-			wantEqual(t, "to the others", describe(plan.toOthers), c.toOthers)
-			wantEqual(t, "undecided", plan.undecided, c.undecided)
+			plan := c.member.planFill(build(c.own, "own"), build(c.other, "other"), map[string]lastWrite{"t": c.last})
+			got := strings.Repeat("undecided", plan.undecided)
+			for _, p := range plan.toMember {
+				got += "gets " + string(p.Payload)
+			}
+			for _, p := range plan.toOthers {
+				got += "gives " + string(p.Payload)
+			}
+			wantEqual(t, "plan", got, c.want)
 		})
 	}
 }

@@ -2,7 +2,6 @@ package application
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -16,7 +15,7 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
-// A member that is new, has lost its session or has missed a retained message is filled: the gateway lists its retained
+// A member that has connected or has missed a retained message is filled: the gateway lists its retained
 // values and those of a member that has them all, and sends the difference through the lanes.
 
 const (
@@ -26,44 +25,6 @@ const (
 	fillRetry = 10 * time.Second
 )
 
-// values are retained messages by topic, without marks.
-type values map[string]packet.Publish
-
-// fillPlan is what makes a member's values agree with those of the others.
-type fillPlan struct {
-	toMember, toOthers []packet.Publish
-	undecided          int // topics that stay different, because nothing shows which side is newer
-}
-
-// planFill compares the values of a member with those of a filled one. It deletes only what the member is known to have
-// missed, because a listing may be incomplete.
-func (m *member) planFill(own, others values) (plan fillPlan) {
-	for _, topic := range slices.Sorted(maps.Keys(others)) {
-		value, has := own[topic]
-		switch {
-		case has && bytes.Equal(value.Payload, others[topic].Payload):
-		case has && m.fresh && m.founder:
-			plan.undecided++
-		case !has || m.Outdated && (m.missedTopics == nil || m.missedTopics[topic]):
-			plan.toMember = append(plan.toMember, others[topic])
-		default:
-			plan.toOthers = append(plan.toOthers, value)
-		}
-	}
-	for _, topic := range slices.Sorted(maps.Keys(own)) {
-		switch _, common := others[topic]; {
-		case common:
-		case m.missedTopics[topic]:
-			plan.toMember = append(plan.toMember, packet.Publish{Topic: []byte(topic), Retain: true})
-		case m.Outdated && m.missedTopics == nil && !m.fresh:
-			plan.undecided++
-		default:
-			plan.toOthers = append(plan.toOthers, own[topic])
-		}
-	}
-	return plan
-}
-
 // fillMembers fills one member after the other, until the Share ends.
 func (sh *Share) fillMembers() {
 	retryAt := map[fsm.Leg]time.Time{}
@@ -71,7 +32,7 @@ func (sh *Share) fillMembers() {
 		sh.mu.Lock()
 		for _, l := range slices.Clone(sh.legs) {
 			m := sh.members[l]
-			if m == nil || m.Filled || !sh.isReady(l) || time.Now().Before(retryAt[l.place]) {
+			if m == nil || m.Filled && !m.doubted || !sh.isReady(l) || time.Now().Before(retryAt[l.place]) {
 				continue
 			}
 			if source := sh.chooseSource(); source != nil && source != l {
@@ -93,22 +54,24 @@ func (sh *Share) chooseSource() *leg {
 	legs := slices.DeleteFunc(slices.Clone(sh.legs), func(l *leg) bool { return l.retired })
 	slices.SortFunc(legs, func(a, b *leg) int { return compareAge(a.place, b.place) })
 	isFilled := func(l *leg) bool { return sh.members[l].Filled }
+	anyFilled := slices.ContainsFunc(legs, func(l *leg) bool { return isFilled(l) && !sh.members[l].onlyReceives })
 	for _, suits := range []func(*leg) bool{
-		isFilled, func(l *leg) bool { return !sh.members[l].Outdated }, func(*leg) bool { return true },
+		func(l *leg) bool { return isFilled(l) && !sh.members[l].doubted && !sh.members[l].onlyReceives },
+		func(l *leg) bool { return isFilled(l) && !sh.members[l].onlyReceives },
+		func(l *leg) bool { return !sh.members[l].Outdated && !sh.members[l].onlyReceives && !anyFilled },
+		func(l *leg) bool { return !sh.members[l].onlyReceives && !anyFilled },
 	} {
 		if i := slices.IndexFunc(legs, func(l *leg) bool { return suits(l) && sh.isReady(l) }); i >= 0 {
 			sh.members[legs[i]].noteFilled()
 			return legs[i]
-		}
-		if slices.ContainsFunc(legs, isFilled) {
-			break
 		}
 	}
 	return nil
 }
 
 func (m *member) noteFilled() {
-	m.Filled, m.Outdated, m.fresh, m.missedTopics = true, false, false, nil
+	m.Filled, m.Outdated, m.missedTopics = true, false, nil
+	m.fresh, m.doubted, m.emptied = false, false, false
 }
 
 // tryFill reports whether the member is filled. The caller holds the session's lock, which is released while waiting.
@@ -125,7 +88,7 @@ func (sh *Share) tryFill(l, source *leg) bool {
 	if m.setbacks+from.setbacks != setbacks {
 		return false
 	}
-	plan := m.planFill(own, others)
+	plan := m.planFill(own, others, sh.written)
 	sh.sendValues(plan.toMember, source, func(to *leg) bool { return to == l })
 	sh.sendValues(plan.toOthers, l, func(to *leg) bool { return to != l && sh.members[to].Filled })
 	if !sh.flush(sh.ctx) || m.setbacks+from.setbacks != setbacks {
@@ -167,7 +130,7 @@ func (sh *Share) listMember(l *leg) (values, error) {
 		return nil, fmt.Errorf("list %s: %w", l.name, err)
 	}
 	// The values of a device belong at its place, and move with it.
-	maps.DeleteFunc(found, func(topic string, p packet.Publish) bool {
+	maps.DeleteFunc(found, func(topic string, p storedValue) bool {
 		_, isDevice := sh.srv.opts.Tables.Device(sh.srv.opts.Router.DeviceKey(topic))
 		return isDevice || isGatewayTopic(p.Topic)
 	})
@@ -283,8 +246,8 @@ func (l *valueListing) readUntilPing(in *bufio.Reader) error {
 			if err != nil {
 				return err
 			}
-			if cutMark(&p); p.Retain && len(p.Payload) > 0 {
-				l.found[string(p.Topic)] = p
+			if copied, _ := cutMark(&p); p.Retain && len(p.Payload) > 0 {
+				l.found[string(p.Topic)] = storedValue{p, copied.sent}
 				l.count, l.bytes = l.count+1, l.bytes+h.Length+messageOverhead
 			}
 		}

@@ -25,8 +25,8 @@ const (
 // remedies says for each reason which setting would accept the message or filter.
 var remedies = map[string]string{
 	reasonUnknownDevice: "assign the device with turnout device assign; if the topic names no device, " +
-		"change --device-topics or --other-topics of turnout settings set",
-	reasonOtherTopic: "turnout settings set --other-topics all (or cluster:NAME) accepts such topics; " +
+		"share it with turnout topic share, or change --device-topics or --other-topics of turnout settings set",
+	reasonOtherTopic: "turnout settings set --other-topics all (or cluster:NAME) accepts such topics, and so does turnout topic share; " +
 		"if the topic names a device, add it to --device-topics, and keep its key within 256 bytes",
 	reasonUnlisted:    "add the cluster to the listener's clusters; turnout device route KEY names it",
 	reasonUnavailable: "repair the broker or gateway that did not answer, if it is still down",

@@ -1,0 +1,82 @@
+package application
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/proxy/application/packet"
+)
+
+// MQTT gives a retained value no time. So when two members differ, the gateway goes by what it knows: which messages a
+// member has missed, and which values are copies. A value that is no copy was written at its own broker.
+
+// values are retained messages by topic.
+type values map[string]storedValue
+
+// storedValue is a retained message without its mark.
+type storedValue struct {
+	packet.Publish
+	copied time.Time // zero unless it had one
+}
+
+// lastWrite describes the latest live retained message on a topic.
+type lastWrite struct {
+	deletes bool
+	queued  bool // it had QoS 1, so a broker would queue the writer's next one for the gateway
+}
+
+// fillPlan is what makes a member's values agree with those of the others.
+type fillPlan struct {
+	toMember, toOthers []packet.Publish
+	undecided          int // topics that stay different, because nothing shows which side is newer
+}
+
+// noteValue remembers what a fill must know of a live retained message. The caller holds the session's lock.
+func (sh *Share) noteValue(p *packet.Publish) {
+	if sh.touched != nil {
+		sh.touched[string(p.Topic)] = true
+	}
+	if sh.written == nil || len(sh.written) >= maxMissedTopics {
+		sh.written = map[string]lastWrite{}
+	}
+	sh.written[string(p.Topic)] = lastWrite{len(p.Payload) == 0, p.QoS > 0}
+}
+
+// planFill compares the values of a member with those of a filled one. It deletes only what is known to be deleted,
+// because a listing may be incomplete.
+func (m *member) planFill(own, others values, written map[string]lastWrite) (plan fillPlan) {
+	isOld := func(topic string) bool {
+		return m.onlyReceives || m.Outdated && (m.missedTopics == nil || m.missedTopics[topic]) ||
+			written[topic].queued && !m.emptied
+	}
+	for _, topic := range slices.Sorted(maps.Keys(others)) {
+		value, has := own[topic]
+		other := others[topic]
+		switch isCopy := !value.copied.IsZero(); {
+		case has && bytes.Equal(value.Payload, other.Payload):
+		case has && m.fresh && m.founder:
+			plan.undecided++
+		case !has || isOld(topic) || isCopy && (other.copied.IsZero() || other.copied.After(value.copied)):
+			plan.toMember = append(plan.toMember, other.Publish)
+		case !other.copied.IsZero() || m.emptied:
+			plan.toOthers = append(plan.toOthers, value.Publish)
+		default:
+			plan.undecided++
+		}
+	}
+	for _, topic := range slices.Sorted(maps.Keys(own)) {
+		switch _, common := others[topic]; {
+		case common:
+		case written[topic].deletes && (isOld(topic) || !own[topic].copied.IsZero()):
+			plan.toMember = append(plan.toMember, packet.Publish{Topic: []byte(topic), Retain: true})
+		case m.onlyReceives:
+		case isOld(topic) && !m.fresh:
+			plan.undecided++
+		default:
+			plan.toOthers = append(plan.toOthers, own[topic].Publish)
+		}
+	}
+	return plan
+}
