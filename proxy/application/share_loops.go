@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"hash/maphash"
+	"maps"
 	"slices"
 	"time"
 
@@ -13,16 +14,20 @@ import (
 // An operator's bridge between two members brings the copies back. With MQTT 5 they still have their mark, which proves
 // it. With MQTT 3.1.1 they look like new messages, and equal messages are normal. A test message would reach devices, and
 // would miss a bridge for other topics. So the gateway holds the topic back for a moment: a device keeps publishing, but a
-// loop falls silent, and begins again with the next copy. Except for testLoop, this file needs the session's lock.
+// loop falls silent, and begins again with the next copy. A device that waits for each answer does that too. So the gateway
+// also holds back the possible answers, which stops that device and no loop. Except for testLoop, this file needs the
+// session's lock.
 
 const (
 	suspectRepeats = 8 // of one message in quick succession
-	// quickRepeat is the longest time between two of them, and slowRepeat the same while a member has a queue.
+	// The longest time between two of them: if they come from one member, from several, or from one with a queue.
+	localRepeat = 100 * time.Millisecond
 	quickRepeat = 500 * time.Millisecond
 	slowRepeat  = 3 * time.Second
 	loopRounds  = 5 // of holding and resuming that prove a loop
 	minSilence  = 60 * time.Millisecond
-	maxTestRest = time.Minute // between two tests
+	maxTestRest = time.Minute      // between two tests
+	clearedTime = 10 * time.Minute // between two tests of one message
 )
 
 // loopWatch remembers the messages of the last seconds by their hashes. The zero value is ready.
@@ -33,8 +38,10 @@ type loopWatch struct {
 
 	testing  bool
 	suspect  uint64
-	lastSeen time.Time // of the suspect
-	held     []byte    // the topic that is held back, or nil
+	lastSeen time.Time            // of the suspect
+	origins  []*leg               // of the suspect
+	holds    func(*crossing) bool // nil unless messages are held back
+	cleared  map[uint64]time.Time
 	parked   []*crossing
 	rest     time.Duration
 	restEnd  time.Time
@@ -43,6 +50,8 @@ type loopWatch struct {
 // repetition describes the arrivals of one topic with one payload.
 type repetition struct {
 	issued  [2]int64 // times of the last two marks in Unix microseconds, the newer first
+	origin  *leg     // of the last one
+	several bool     // it has come from more than one member
 	count   int32
 	longest time.Duration // between two arrivals
 }
@@ -75,22 +84,27 @@ func (sh *Share) watchLoops(c *crossing) bool {
 	content := hashContent(w.seed, &c.Publish)
 	r := w.find(content)
 	gap := now.Sub(time.UnixMicro(r.issued[0]))
-	if gap <= quickRepeat || gap <= slowRepeat && c.receipt.link.hasBacklog() {
+	r.several = r.several || r.origin != c.origin
+	if gap <= localRepeat || gap <= quickRepeat && r.several || gap <= slowRepeat && c.receipt.link.hasBacklog() {
 		r.count, r.longest = min(r.count+1, suspectRepeats), max(r.longest, gap)
 	} else {
-		r.count, r.longest = 1, 0
+		r.count, r.longest, r.several = 1, 0, false
 	}
-	r.issued = [2]int64{now.UnixMicro(), r.issued[0]}
-	if r.count == suspectRepeats && !w.testing && now.After(w.restEnd) && len(sh.legs) > 1 {
+	r.issued, r.origin = [2]int64{now.UnixMicro(), r.issued[0]}, c.origin
+	// MQTT 3.1.1 brings no properties back.
+	if r.count == suspectRepeats && !w.testing && now.After(w.restEnd) && len(sh.legs) > 1 && len(c.Properties) == 0 &&
+		now.Sub(w.cleared[content]) > clearedTime {
 		suspect := crossing{Publish: packet.Publish{Topic: bytes.Clone(c.Topic)}, origin: c.origin}
-		silence := max(3*r.longest, minSilence)
-		w.testing, w.suspect, r.count, r.longest = true, content, 1, 0
+		silence := max(2*r.longest, minSilence)
+		w.testing, w.suspect, w.origins, r.count, r.longest = true, content, nil, 1, 0
 		sh.running.Go(func() { sh.testLoop(&suspect, silence) })
 	}
-	if w.recent[0][content] = r; content == w.suspect {
-		w.lastSeen = now
+	if w.recent[0][content] = r; w.testing && content == w.suspect {
+		if w.lastSeen = now; !slices.Contains(w.origins, c.origin) {
+			w.origins = append(w.origins, c.origin)
+		}
 	}
-	if w.held == nil || !bytes.Equal(w.held, c.Topic) {
+	if w.holds == nil || !w.holds(c) {
 		return false
 	}
 	w.parked = append(w.parked, c)
@@ -111,15 +125,29 @@ func (sh *Share) testLoop(suspect *crossing, silence time.Duration) {
 		}
 		return w.lastSeen.After(after)
 	}
-	isLoop := true
+	isSuspect := func(c *crossing) bool { return bytes.Equal(c.Topic, suspect.Topic) }
+	isLoop, isCleared := true, false
 	for round := 0; round < loopRounds && isLoop && !sh.closing; round++ {
-		w.held = suspect.Topic
+		w.holds = isSuspect
 		isLoop = !comesAgain(time.Now().Add(silence), silence*time.Duration(2+round%3))
 		sh.resumeTopic()
-		isLoop = isLoop && comesAgain(time.Now(), silence)
+		if isLoop = isLoop && comesAgain(time.Now(), 2*silence); isLoop && round%2 == 0 {
+			origins := slices.Clone(w.origins)
+			w.holds = func(c *crossing) bool { return !isSuspect(c) || !slices.Contains(origins, c.origin) }
+			isLoop = comesAgain(time.Now().Add(silence), 3*silence)
+			isCleared = !isLoop
+			sh.resumeTopic()
+		}
 	}
 	if isLoop && !sh.closing {
 		sh.stopLoop(suspect)
+	}
+	if isCleared {
+		if w.cleared == nil {
+			w.cleared = map[uint64]time.Time{}
+		}
+		maps.DeleteFunc(w.cleared, func(_ uint64, at time.Time) bool { return time.Since(at) > clearedTime })
+		w.cleared[w.suspect] = time.Now()
 	}
 	if time.Since(w.restEnd) > maxTestRest {
 		w.rest = 0
@@ -131,7 +159,7 @@ func (sh *Share) testLoop(suspect *crossing, silence time.Duration) {
 // resumeTopic sends the messages that a test has held back.
 func (sh *Share) resumeTopic() {
 	parked := sh.loops.parked
-	sh.loops.held, sh.loops.parked = nil, nil
+	sh.loops.holds, sh.loops.parked = nil, nil
 	for _, c := range parked {
 		sh.dispatch(c)
 		if c.parked = false; c.released && c.open == 0 {

@@ -229,4 +229,21 @@ func TestSharedTopicStopsAtABridge(t *testing.T) {
 	if got := listOnTopic(lamp, "groups/beat"); slices.Index(got, "last") != repeats {
 		t.Errorf("the lamp got %v", got)
 	}
+
+	if err := sender.Subscribe(w.ctx, "groups/state"); err != nil {
+		t.Fatal(err)
+	}
+	await := func(d *harness.Device, topic string, count int) {
+		for len(listOnTopic(d, topic)) < count {
+			if time.Sleep(time.Millisecond); w.ctx.Err() != nil {
+				t.Fatalf("%s lacks message %d on %s", d.ClientID(), count, topic)
+			}
+		}
+	}
+	for i, end := 1, time.Now().Add(5*time.Second); time.Now().Before(end); i++ { // nor are questions that wait for answers
+		w.publish(sender, "groups/get", "?", false)
+		await(lamp, "groups/get", i)
+		w.publish(lamp, "groups/state", "ON", false)
+		await(sender, "groups/state", i)
+	}
 }
