@@ -33,6 +33,7 @@ var views = []struct{ path, text string }{
 	{"/clusters/west", "found by the management API"},
 	{"/clusters/west/nodes/west-1@127.0.0.1", "Checked at"},
 	{"/rules", "pumps"},
+	{"/topics", "No topic is shared"},
 	{"/import", "or drop it here"},
 	{"/settings", "Made of"},
 	{"/moves", "1 200 devices of 1 200"},

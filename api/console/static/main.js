@@ -18,6 +18,7 @@ const pages = [
   { path: '/clusters/:cluster/nodes/:node', file: 'node' },
   { path: '/applications', file: 'applications', name: 'Applications' },
   { path: '/applications/:application', file: 'application' },
+  { path: '/topics', file: 'topics', name: 'Topics' },
   { path: '/moves', file: 'moves', name: 'Moves' },
   { path: '/moves/new', file: 'newmove' },
   { path: '/moves/:move', file: 'move' },

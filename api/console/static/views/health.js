@@ -13,6 +13,7 @@ const alwaysShown = 4
 const alarmPages = {
   move: at`/moves`, cluster_down: at`/clusters`, cluster_refusing: at`/refusals`,
   application_refused: at`/applications`, application_dropped: at`/applications`,
+  shared_topic_member: at`/topics`, shared_topic_loss: at`/topics`, shared_topic_stopped: at`/topics`,
 }
 
 /** Makes the box. The less urgent problems are folded away, and stay unfolded during updates. */
