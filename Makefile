@@ -173,6 +173,11 @@ fuzz: ## every fuzz target for FUZZTIME each
 bench: ## every benchmark; BENCH=regexp chooses
 	$(call in-modules,$(MODULES),$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...)
 
+.PHONY: bench-shared
+bench-shared: ## shared topics beside Mosquitto's bridges, about a minute (docs/reference/benchmarks.md)
+	$(STATIC) -o bin/ ./cmd/turnout
+	$(GO) test -tags integration -run '^$$' -bench Shared -benchtime 1x ./test/applications
+
 .PHONY: one-broker one-broker-long
 JUDGE = $(GO) test $(APART) -tags integration -count=1 -timeout 0 -v -run '^TestOneBroker$$' ./test/onebroker
 

@@ -1,6 +1,7 @@
 //go:build integration
 
-// Package applications measures the application listener of bin/turnout in front of real Mosquittos.
+// Package applications measures the application listener and the shared topics of bin/turnout in front of real
+// Mosquittos.
 package applications
 
 import (
@@ -64,7 +65,7 @@ func startBrokers(b *testing.B, n int, settings string, sources ...string) (addr
 	}
 	for _, port := range ports {
 		config := "user root\nallow_anonymous true\nlog_dest none\nset_tcp_nodelay true\nmax_queued_messages 0\n"
-		config += settings + fmt.Sprintf("listener %d 127.0.0.1\n", port)
+		config += fmt.Sprintf("listener %d 127.0.0.1\n", port) + settings
 		for i, source := range sources {
 			config += fmt.Sprintf("connection b%d\naddress %s\ncleansession true\ntopic devices/# in 1\n", i, source)
 		}
@@ -91,16 +92,31 @@ func startHAProxy(b *testing.B, brokers []string) (addresses []string) {
 	return addresses
 }
 
-// startGateway makes each broker a cluster, and returns the address for applications.
+// gateway is a running bin/turnout.
+type gateway struct {
+	applications, devices string // addresses of its listeners
+	pid                   int
+	admin                 *client.Client
+}
+
+// startGateway is openGateway for benchmarks that need only the address for applications.
 func startGateway(b *testing.B, brokers []string) (address string, pid int) {
-	ports, err := harness.FreePorts(4)
+	g := openGateway(b, brokers)
+	return g.applications, g.pid
+}
+
+// openGateway makes each broker a cluster: c0, c1 and so on.
+func openGateway(b *testing.B, brokers []string) gateway {
+	ports, err := harness.FreePorts(5)
 	check(b, err)
-	address, pid = startServer(b, ports[0], fmt.Sprintf(`data_dir: %s
-listeners: [{name: apps, address: "127.0.0.1:%d", role: application, clusters: ["*"], users: ["*"]}]
+	address, pid := startServer(b, ports[0], fmt.Sprintf(`data_dir: %s
+listeners:
+  - {name: apps, address: "127.0.0.1:%d", role: application, clusters: ["*"], users: ["*"]}
+  - {name: devices, address: "127.0.0.1:%d"}
 api: {address: "127.0.0.1:%d"}
 peer: {address: "127.0.0.1:%d", gossip_address: "127.0.0.1:%d"}
 upstream: {allow: [127.0.0.0/8]}
-`, b.TempDir(), ports[0], ports[1], ports[2], ports[3]), pinMiddle("../../bin/turnout", "serve", "--config"))
+`, b.TempDir(), ports[0], ports[4], ports[1], ports[2], ports[3]), pinMiddle("../../bin/turnout", "serve", "--config"))
 	admin, err := client.New(client.Options{URL: fmt.Sprint("http://127.0.0.1:", ports[1])})
 	check(b, err)
 	for i, broker := range brokers {
@@ -116,7 +132,7 @@ upstream: {allow: [127.0.0.0/8]}
 			return len(nodes) == 1
 		})
 	}
-	return address, pid
+	return gateway{address, fmt.Sprint("127.0.0.1:", ports[4]), pid, admin}
 }
 
 func readResidentKiB(b *testing.B, pid int) (kib float64) {
