@@ -24,6 +24,7 @@ var steps = []step{
 	{"The devices reconnect through another gateway and return to their node", (*world).reconnect},
 	{"A rule sends all pumps to east, although nobody assigned them", (*world).addRule},
 	{"A backend connects once, for both clusters", (*world).connectBackend},
+	{"A shared topic lets a switch in west reach its lamp in east", (*world).shareTopic},
 	{"A move takes the devices of west to east, and is reverted", (*world).move},
 	{"A broker node stops: its devices work on the other node", (*world).stopBroker},
 	{"The node is back: its devices go home", (*world).startBroker},
