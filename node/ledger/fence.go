@@ -43,7 +43,7 @@ type Fence struct {
 	tables   *fsm.Tables
 	handOver atomic.Pointer[transit.Link] // nil unless an upgrade runs
 	keeps    atomic.Pointer[func(fsm.Place) bool]
-	flush    atomic.Pointer[func(context.Context) bool]
+	flush    atomic.Pointer[func(context.Context, []fsm.DeviceKey) bool]
 	stalls   stallGuard
 
 	mu       sync.Mutex // guards the rest
@@ -77,13 +77,21 @@ func (f *Fence) WatchGroups(keeps func(fsm.Place) bool) { f.keeps.Store(&keeps) 
 
 // WatchShares gives the fence a function that waits for the messages of shared topics that brokers have accepted so far,
 // and reports whether they have crossed. One that has not may have missed the device's subscription at its new broker.
-func (f *Fence) WatchShares(flush func(context.Context) bool) { f.flush.Store(&flush) }
+func (f *Fence) WatchShares(flush func(_ context.Context, switched []fsm.DeviceKey) bool) {
+	f.flush.Store(&flush)
+}
 
 // listKeeping returns the positions of the orders whose devices have a session that waits for such messages.
 func (f *Fence) listKeeping(ctx context.Context, orders []order) (positions []int) {
 	hasCrossed := sync.OnceValue(func() bool {
+		var switched []fsm.DeviceKey
+		for _, o := range orders {
+			if o.Hold == 0 {
+				switched = append(switched, o.Key)
+			}
+		}
 		flush := f.flush.Load()
-		return flush == nil || (*flush)(ctx)
+		return flush == nil || (*flush)(ctx, switched)
 	})
 	keeps, answers := f.keeps.Load(), map[fsm.Place]bool{}
 	isOwed := func(l fsm.LeftPlace) bool {

@@ -39,6 +39,7 @@ type Share struct {
 	heldBytes, lateBytes int
 	touched              map[string]bool      // topics with a live retained message; nil unless a member is being filled
 	written              map[string]lastWrite // by topic, as far as this gateway has seen
+	arrived              map[fsm.DeviceKey]arrival
 	loops                loopWatch
 	closing              bool
 	stopReason           string
@@ -139,14 +140,39 @@ func (sh *Share) appendFarewell(dst []byte, k *link) []byte {
 }
 
 // Flush waits until the messages that connected members have accepted so far have crossed. It reports whether they have.
-func (sh *Share) Flush(ctx context.Context) bool {
+// switched are devices that have their subscriptions at a new place. Later messages from there need not reach the old one.
+func (sh *Share) Flush(ctx context.Context, switched []fsm.DeviceKey) bool {
+	places := make([]fsm.Place, len(switched))
+	for i, key := range switched {
+		places[i] = sh.srv.opts.Tables.StoredSession(key, fsm.Tenant{}).At
+	}
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	return sh.flush(ctx)
+	if !sh.fetchQueues(ctx) {
+		return false
+	}
+	if sh.arrived == nil || len(sh.arrived) >= maxMissedTopics {
+		sh.arrived = map[fsm.DeviceKey]arrival{}
+	}
+	for i, key := range switched {
+		sh.arrived[key] = arrival{places[i], sh.arrivals}
+	}
+	return sh.awaitCrossings(ctx)
+}
+
+// arrival says that a device had subscribed at a place before the crossings after a number were published.
+type arrival struct {
+	at     fsm.Place
+	number uint64
 }
 
 // flush is Flush for a caller that holds the session's lock.
 func (sh *Share) flush(ctx context.Context) bool {
+	return sh.fetchQueues(ctx) && sh.awaitCrossings(ctx)
+}
+
+// fetchQueues waits until each member that answers has shown an empty queue.
+func (sh *Share) fetchQueues(ctx context.Context) bool {
 	asked := map[*link]uint64{} // how many proofs the link had
 	isFetched := func() bool {
 		done := true
@@ -165,12 +191,13 @@ func (sh *Share) flush(ctx context.Context) bool {
 		}
 		return done
 	}
-	limit := 2 * sh.srv.timers.hold
-	if sh.waitUntil(ctx, limit, isFetched); !isFetched() {
-		return false
-	}
+	sh.waitUntil(ctx, 2*sh.srv.timers.hold, isFetched)
+	return isFetched()
+}
+
+func (sh *Share) awaitCrossings(ctx context.Context) bool {
 	last := sh.arrivals
 	hasCrossed := func() bool { return sh.crossings.len() == 0 || (*sh.crossings.first()).number > last }
-	sh.waitUntil(ctx, limit, hasCrossed)
+	sh.waitUntil(ctx, 2*sh.srv.timers.hold, hasCrossed)
 	return hasCrossed()
 }

@@ -206,8 +206,10 @@ func (sh *Share) aimAtDevice(key fsm.DeviceKey, m *message, places []fsm.Leg) (l
 	t, c := sh.srv.opts.Tables.Topology(), m.crossing
 	// A device that is just arriving at the origin may have subscribed too late. It still fetches its former session.
 	if slices.Contains(places, c.origin.place) && t.CarriesSessions() {
-		for _, left := range sh.srv.opts.Tables.StoredSession(key, fsm.Tenant{}).Left {
-			if former := t.ClusterByID(left.Cluster); former != nil && left.Outcome.Waiting() {
+		stored, since := sh.srv.opts.Tables.StoredSession(key, fsm.Tenant{}), sh.arrived[key]
+		mayBeEarly := since.at != stored.At || c.number <= since.number
+		for _, left := range stored.Left {
+			if former := t.ClusterByID(left.Cluster); mayBeEarly && former != nil && left.Outcome.Waiting() {
 				if l := sh.findLeg(former.LegOf(left.Node)); l != nil && l.link != nil && !slices.Contains(places, l.place) {
 					places = append(slices.Clip(places), l.place)
 				}

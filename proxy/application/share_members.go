@@ -226,6 +226,8 @@ func (sh *Share) Status() ShareStatus {
 			out.Problem = "the broker does not acknowledge messages"
 		case m.fillProblem != "":
 			out.Problem = "it may lack retained values: " + m.fillProblem
+		case !m.Filled && !m.onlyReceives:
+			out.Warning = "it is getting the retained values of the others"
 		case k.version != mqtt.V5:
 			out.Warning = "it only receives, because it lacks MQTT 5; messages that are published there do not cross"
 		}

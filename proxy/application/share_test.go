@@ -148,7 +148,7 @@ func TestFlushWaitsForMessagesOnTheirWay(t *testing.T) {
 		flush := func() bool {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second/2)
 			defer cancel()
-			return sh.Flush(ctx)
+			return sh.Flush(ctx, nil)
 		}
 		w.east.link().publish(1, "devices/w/inbox", "on")
 		id := w.west.link().expectMessage("on").ID

@@ -32,8 +32,9 @@ const (
 	standbys = 3
 	// yieldTime is how long a gateway that is cut off from most others leaves the topics to them.
 	yieldTime = 30 * time.Second
-	// silentChecks is how many questions in a row a gateway must leave unanswered before the next one takes its topics.
-	silentChecks = 2
+	// maxSilence is the weight of failed questions in a row at which the next gateway takes a topic. A timeout weighs 1,
+	// because the gateway may only be busy. A refused connection weighs 2.
+	maxSilence = 3
 )
 
 var (
@@ -60,6 +61,7 @@ type Carrier struct {
 	running, paused atomic.Bool
 	yieldEnd        atomic.Int64 // Unix nanoseconds
 	closing         sync.WaitGroup
+	degraded        map[uint64]time.Time // since when, by topic; the goroutine of Run owns it
 
 	mu     sync.Mutex // guards shares, and is not held while waiting
 	shares map[uint64]*application.Share
@@ -176,14 +178,13 @@ func (c *Carrier) closeShare(id uint64) {
 	}
 }
 
-// Flush waits until the messages that the members of this gateway's topics have accepted so far have crossed. It reports
-// whether they have.
-func (c *Carrier) Flush(ctx context.Context) bool {
+// Flush is [application.Share.Flush] for all topics of this gateway.
+func (c *Carrier) Flush(ctx context.Context, switched []fsm.DeviceKey) bool {
 	var behind atomic.Bool
 	var all sync.WaitGroup
 	for _, share := range c.listShares() {
 		all.Go(func() {
-			if !share.Flush(ctx) {
+			if !share.Flush(ctx, switched) {
 				behind.Store(true)
 			}
 		})
@@ -197,7 +198,7 @@ type survey struct {
 	carrier *Carrier
 	round   int
 	willing map[fsm.GatewayID]bool // the answers of this round
-	silent  map[fsm.GatewayID]int  // unanswered questions in a row
+	silent  map[fsm.GatewayID]int  // see maxSilence
 }
 
 func (s *survey) begin() { s.round, s.willing = s.round+1, map[fsm.GatewayID]bool{} }
@@ -216,12 +217,17 @@ func (s *survey) isWilling(ctx context.Context, id fsm.GatewayID) bool {
 	willing, asked := s.willing[id]
 	if !asked {
 		var err error
-		if willing, err = willingCall.Ask(ctx, s.carrier.Peer, id, rpc.None{}); err == nil {
+		began := time.Now()
+		willing, err = willingCall.Ask(ctx, s.carrier.Peer, id, rpc.None{})
+		switch took := time.Since(began); {
+		case err == nil:
 			delete(s.silent, id)
-		} else {
+		case took < willingCall.Timeout/2:
+			s.silent[id] += 2
+		case took < willingCall.Timeout*3/2: // otherwise this gateway has stood still itself
 			s.silent[id]++
-			willing = s.silent[id] < silentChecks
 		}
+		willing = willing || err != nil && s.silent[id] < maxSilence
 		s.willing[id] = willing
 	}
 	return willing
@@ -230,7 +236,7 @@ func (s *survey) isWilling(ctx context.Context, id fsm.GatewayID) bool {
 // listResponsive returns the other gateways that are worth waiting for.
 func (s *survey) listResponsive(t *fsm.Topology) []fsm.GatewayID {
 	return slices.DeleteFunc(s.carrier.listAlive(t), func(id fsm.GatewayID) bool {
-		return id == s.carrier.Peer.ID() || s.silent[id] >= silentChecks
+		return id == s.carrier.Peer.ID() || s.silent[id] >= maxSilence
 	})
 }
 

@@ -16,8 +16,10 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/application"
 )
 
-// lossMemory is how long an alarm names a member after it has lost messages.
-const lossMemory = 10 * time.Minute
+const (
+	lossMemory = 10 * time.Minute // for which an alarm names a member after it has lost messages
+	alarmDelay = 3 * time.Second  // lets a broken connection come back
+)
 
 // Values of client.SharedTopic.State.
 const (
@@ -95,6 +97,9 @@ func (c *Carrier) describeTopic(
 			g, _ := t.Gateway(id)
 			out, missing = reply, nil
 			out.Gateway = g.Name
+			if !isSameMembers(t, topic, reply.Members) { // the gateway has yet to follow the tables
+				out.State, out.Problem = "", ""
+			}
 			break
 		}
 	}
@@ -117,10 +122,19 @@ func (c *Carrier) describeTopic(
 	return out, missing
 }
 
+// isSameMembers reports whether a gateway's list begins with the members of the tables, and has no other that works badly.
+func isSameMembers(t *fsm.Topology, topic *fsm.SharedTopic, members []client.SharedTopicMember) bool {
+	legs := t.LegsOf(topic.Clusters)
+	isNamed := func(leg fsm.Leg, m client.SharedTopicMember) bool { return t.LegName(leg) == m.Name }
+	return len(members) >= len(legs) && slices.EqualFunc(legs, members[:len(legs)], isNamed) &&
+		!slices.ContainsFunc(members[len(legs):], func(m client.SharedTopicMember) bool { return m.Problem != "" })
+}
+
 // raiseAlarms reports the topics that this gateway carries. A stopped one has no gateway, so all report it.
 func (c *Carrier) raiseAlarms(t *fsm.Topology) {
 	var stopped, degraded, losses []string
-	shares := c.listShares()
+	shares, before := c.listShares(), c.degraded
+	c.degraded = map[uint64]time.Time{}
 	for _, topic := range t.SharedTopics {
 		var described client.SharedTopic
 		if share := shares[topic.ID]; share != nil {
@@ -130,7 +144,9 @@ func (c *Carrier) raiseAlarms(t *fsm.Topology) {
 		case topic.Stopped != "" || described.State == stateStopped:
 			stopped = append(stopped, fmt.Sprintf("%q: %s", topic.Filter, cmp.Or(topic.Stopped, described.Problem)))
 		case described.State == stateDegraded:
-			degraded = append(degraded, fmt.Sprintf("%q at %s", topic.Filter, described.Problem))
+			if c.degraded[topic.ID] = cmp.Or(before[topic.ID], time.Now()); time.Since(c.degraded[topic.ID]) >= alarmDelay {
+				degraded = append(degraded, fmt.Sprintf("%q at %s", topic.Filter, described.Problem))
+			}
 		}
 		for _, m := range described.Members {
 			if m.LossTime != nil && time.Since(*m.LossTime) < lossMemory {
