@@ -17,7 +17,7 @@ var excuses = []struct {
 }{
 	{
 		"the publisher gets no acknowledgement",
-		"that message, and the retained value that it would replace. With QoS 0, only during a fault or a reconnect",
+		"that message, and the retained value that it would replace. With QoS 0, only during a fault or a reconnect, or while a shared topic changes gateways",
 		evidence.isUnacknowledged,
 	},
 	{
@@ -165,7 +165,7 @@ func (e evidence) isUnacknowledged() bool {
 	case e.sent == nil || e.sent.Acknowledged || e.sent.Probe || e.sent.Do == Die || e.Kind == NoReply:
 		return false
 	case e.sent.Do == PublishQoS0:
-		return !e.record.wasCalm(e.sent.Round, e.sent.Round, e.Client, e.sent.From)
+		return !e.record.wasCalm(e.sent.Round, e.sent.Round, e.Client, e.sent.From) || e.Kind == Lost && e.mayChangeGateway()
 	}
 	return !e.sent.Answered.IsZero()
 }

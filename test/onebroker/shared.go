@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/turnout-mqtt/turnout/test/harness"
 )
@@ -21,8 +20,8 @@ const (
 	noteLeaf   = "note" // retained
 )
 
-// carryTime is how long after a device's return its former broker may still hand over messages.
-const carryTime = 5 * time.Second
+// carryRounds is how many rounds a carry may outlast the one in which its device returned. It takes seconds, and so do they.
+const carryRounds = 2
 
 var sharedFilters = []string{roomFilter, deviceTopic("+", inboxLeaf), deviceTopic("+", noteLeaf)}
 
@@ -160,10 +159,19 @@ func (h *History) mustComeOnce(r *Record, s *Sent, subscribers []string, round i
 			return false
 		}
 		last, listens := all[len(all)-1], slices.Contains(subscribers, c.ID)
-		cameBack := len(all) > 1 && (last.Ready.IsZero() || s.At.Before(last.Ready.Add(carryTime)))
+		cameBack := len(all) > 1 && (last.Ready.IsZero() || last.Round >= s.Round-carryRounds)
 		takesValueAlong := s.Do == Retain && !c.Application && slices.Contains(c.Filters, s.Topic)
 		return listens && last.Ending != "" || cameBack && (listens || takesValueAlong)
 	})
+}
+
+// mayChangeGateway reports whether a shared topic may have gone to another gateway in the round of a message, because one was
+// upgraded, or has just returned from a fault.
+func (e evidence) mayChangeGateway() bool {
+	round := e.sent.Round
+	upgrades := round < len(e.history.Rounds) && len(selectSteps(e.history.Rounds[round], Upgrade)) > 0
+	returns := e.hasOutage(func(o *Outage) bool { return o.Round == round-1 && slices.Contains(gatewayFaults, o.Do) })
+	return e.history.findShare(e.Topic) != "" && (upgrades || returns)
 }
 
 // hasShareLossAlarm covers the messages of a round in which a member stayed down or lost the gateway's session.

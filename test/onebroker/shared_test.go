@@ -16,13 +16,14 @@ func sharesB(h *History, r *Record) {
 
 func TestSharedMessageComesOnce(t *testing.T) {
 	twice, twiceToBilling := gets(meter, "a", "b", "b", "probe"), gets(billing, "up 1", "up 2", "b", "b")
+	late := func(_ *History, r *Record) { r.Sent["b"].Round = 3 }
 	retained := func(_ *History, r *Record) { r.Sent["b"].Do = Retain }
 	checkVerdicts(t, sharesB, map[string]verdict{
 		"once":                          {},
 		"twice":                         {Repeated, false, []change{twice}},
 		"during a fault":                {"", false, []change{twice, killsGateway}},
 		"during a carry":                {"", false, []change{twice, returns(1, 9, true)}},
-		"long after a carry":            {Repeated, false, []change{twice, returns(0, 30, true)}},
+		"long after a carry":            {Repeated, false, []change{twice, returns(0, 30, true), late}},
 		"another client was carried":    {Repeated, false, []change{twiceToBilling, returns(1, 9, true)}},
 		"and took the value along":      {"", false, []change{twiceToBilling, returns(1, 9, true), retained}},
 		"a value twice without a carry": {Repeated, false, []change{twiceToBilling, retained}},
@@ -34,10 +35,15 @@ func TestSharedMessageIsLostOnlyWithAnAlarm(t *testing.T) {
 		lost, down = gets(meter, "a", "probe"), fails(StopBroker, "w1", 13, holdings{})
 		told       = alarms(`shared_topic_loss: "rooms/#": west/w1 missed a message`)
 		other      = alarms(`shared_topic_loss: "devices/+/inbox": west/w1 missed a message`)
+		qos0       = func(_ *History, r *Record) { r.Sent["b"].Do, r.Sent["b"].Acknowledged = PublishQoS0, false }
+		upgrade    = func(h *History, _ *Record) { h.Rounds = [][]Step{nil, {{Do: Upgrade}}} }
 		heeds      = func(h *History, _ *Record) { h.Heeds = true }
 	)
 	checkVerdicts(t, sharesB, map[string]verdict{
 		"a broker stays down":        {Lost, true, []change{lost, down, told, heeds}},
+		"QoS 0 in a calm round":      {Lost, false, []change{lost, qos0}},
+		"QoS 0 during an upgrade":    {Lost, true, []change{lost, qos0, upgrade}},
+		"QoS 1 during an upgrade":    {Lost, false, []change{lost, upgrade}},
 		"nobody is told":             {Lost, false, []change{lost, down}},
 		"the alarm is about another": {Lost, false, []change{lost, down, other}},
 		"only a gateway was killed":  {Lost, false, []change{lost, killsGateway, told}},
