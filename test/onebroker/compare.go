@@ -39,6 +39,7 @@ type Difference struct {
 	Excuse         string // empty: there is none
 
 	connection *Connection // for NoSession, FalseWill and WrongStatus
+	overtaker  int         // for Reordered: the number of the message that came first
 	wanted     []string    // for WrongStatus: what the hub found at the plain broker
 }
 
@@ -68,7 +69,7 @@ func Compare(h *History, plain, turnout *Record, scope Scope) (all []Difference)
 			name = pool
 		}
 		audiences[name] = append(audiences[name], c.ID)
-		all = append(all, checkSequence(c, turnout)...)
+		all = append(all, checkSequence(h, c, turnout)...)
 		all = append(all, checkSessions(c.ID, turnout)...)
 		if c.Acks == InBatches {
 			all = append(all, compareBatches(c.ID, plain, turnout)...)
@@ -173,9 +174,9 @@ func compareBatches(client string, plain, turnout *Record) []Difference {
 
 // checkSequence finds messages that a later one of their stream has overtaken (MQTT 5, 4.6), outdated retained values,
 // and wills of devices that have not died.
-func checkSequence(c Client, r *Record) (found []Difference) {
+func checkSequence(h *History, c Client, r *Record) (found []Difference) {
 	seen, latest := map[string]bool{}, map[string]int{}
-	for _, m := range r.Received[c.ID] {
+	for i, m := range r.Received[c.ID] {
 		d := Difference{Client: c.ID, Topic: m.Topic, Payload: m.Payload, Round: m.Round}
 		if will := r.findWill(m.Topic, m.Payload); will != nil && will.Ending != Died && !seen[m.Payload] {
 			d.Kind, d.connection = FalseWill, will
@@ -185,10 +186,10 @@ func checkSequence(c Client, r *Record) (found []Difference) {
 			// A lasting session may have queued the value when it was still the current one.
 			outdated := overtaken || c.Session != Lasting && m.Retained &&
 				r.isReplaced(sent, func(later *Sent) bool { return later.Acknowledged && later.Round < m.Round })
-			if m.Retained && !m.Duplicate && outdated {
+			if m.Retained && !m.Duplicate && outdated && !h.isReplayedByCarry(r, c, i, latest[sent.Stream]) {
 				d.Kind, d.Found = WrongRetained, []string{m.Payload}
 			} else if !m.Retained && overtaken && !seen[m.Payload] {
-				d.Kind = Reordered
+				d.Kind, d.overtaker = Reordered, latest[sent.Stream]
 			}
 			if !m.Retained || !c.Application && c.Subscribes != Always { // a new SUBSCRIBE may overtake the queue
 				latest[sent.Stream] = max(latest[sent.Stream], sent.Number)

@@ -71,6 +71,11 @@ var excuses = []struct {
 		evidence.hasOrderAlarm,
 	},
 	{
+		"a device that publishes on a shared topic connects again",
+		"the order between its messages before and after that, because it may have changed brokers",
+		evidence.hasSenderReconnected,
+	},
+	{
 		"the alarm `shared_topic_loss` names the shared topic",
 		"its messages of a round in which a broker stayed down for over 10 s or restarted empty",
 		evidence.hasShareLossAlarm,
@@ -327,12 +332,6 @@ func (e evidence) hasOrderAlarm() bool {
 	namesIt := func(alarm string) bool {
 		return strings.HasPrefix(alarm, "application_order") && strings.Contains(alarm, `"`+e.Client+`"`)
 	}
-	if e.Kind != Reordered || !e.client.Application || !slices.ContainsFunc(e.record.Alarms, namesIt) {
-		return false
-	}
-	device := findOwner(e.Topic)
-	if e.history.findShare(e.Topic) != "" && !e.history.findClient(e.sent.From).Application {
-		device = e.sent.From
-	}
-	return slices.ContainsFunc(e.record.Connections[device], func(c *Connection) bool { return c.Began.After(e.sent.At) })
+	return e.Kind == Reordered && e.client.Application && slices.ContainsFunc(e.record.Alarms, namesIt) &&
+		slices.ContainsFunc(e.record.Connections[findOwner(e.Topic)], func(c *Connection) bool { return c.Began.After(e.sent.At) })
 }

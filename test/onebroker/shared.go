@@ -165,6 +165,33 @@ func (h *History) mustComeOnce(r *Record, s *Sent, subscribers []string, round i
 	})
 }
 
+// isReplayedByCarry reports whether the i-th message of a device is an old value on a shared topic, which came while both of
+// its brokers sent it the same messages. The value with the number newest must then come again.
+func (h *History) isReplayedByCarry(r *Record, c Client, i, newest int) bool {
+	m, all := r.Received[c.ID][i], r.Connections[c.ID]
+	hasReturned := len(all) > 1 && slices.ContainsFunc(all[1:], func(k *Connection) bool {
+		return k.Round <= m.Round && k.Round >= m.Round-carryRounds
+	})
+	return !c.Application && hasReturned && h.findShare(m.Topic) != "" &&
+		slices.ContainsFunc(r.Received[c.ID][i+1:], func(later Received) bool {
+			s := r.Sent[later.Payload]
+			return s != nil && later.Topic == m.Topic && s.Number == newest && newest > r.Sent[m.Payload].Number
+		})
+}
+
+// hasSenderReconnected covers a message on a shared topic that was overtaken by one from a later connection of its device.
+func (e evidence) hasSenderReconnected() bool {
+	if e.Kind != Reordered || e.history.findShare(e.Topic) == "" || e.history.findClient(e.sent.From).Application {
+		return false
+	}
+	for _, s := range e.record.Sent {
+		if s.Stream == e.sent.Stream && s.Number == e.overtaker {
+			return e.findConnection(e.sent.From, func(c *Connection) bool { return c.Began.After(e.sent.At) && c.Began.Before(s.At) }) != nil
+		}
+	}
+	return false
+}
+
 // mayChangeGateway reports whether a shared topic may have gone to another gateway in the round of a message, because one was
 // upgraded, or has just returned from a fault.
 func (e evidence) mayChangeGateway() bool {

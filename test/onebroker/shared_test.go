@@ -50,6 +50,36 @@ func TestSharedMessageIsLostOnlyWithAnAlarm(t *testing.T) {
 	})
 }
 
+func TestSharedMessagesKeepTheOrderOfOneConnection(t *testing.T) {
+	shares := func(h *History, r *Record) {
+		h.Shares, r.Sent["up 1"].Topic, r.Sent["up 2"].Topic = true, roomTopic, roomTopic
+	}
+	swap := gets(billing, "up 2", "up 1")
+	checkVerdicts(t, shares, map[string]verdict{
+		"one connection":          {Reordered, false, []change{swap}},
+		"a new one between them":  {Reordered, true, []change{swap, returns(1, 0, true)}},
+		"a new one after the two": {Reordered, false, []change{swap, returns(2, 0, true)}},
+	})
+}
+
+func TestCarryMayReplayASharedValue(t *testing.T) {
+	sees := func(payloads ...string) change {
+		return func(h *History, r *Record) {
+			h.Shares, r.Sent["old"].Topic, r.Sent["new"].Topic = true, sceneTopic, sceneTopic
+			r.receive(meter, "a", "b", "probe")
+			for _, p := range payloads {
+				r.Received[meter] = append(r.Received[meter], Received{Topic: sceneTopic, Payload: p, Round: 1, Retained: p == "old"})
+			}
+		}
+	}
+	carried := returns(1, 0, true)
+	checkVerdicts(t, sees("old", "new"), map[string]verdict{
+		"it ends with the new value": {"", false, []change{sees("new", "old", "new"), carried}},
+		"it ends with the old value": {WrongRetained, false, []change{sees("new", "old"), carried}},
+		"without a carry":            {WrongRetained, false, []change{sees("new", "old", "new"), killsGateway}},
+	})
+}
+
 func TestPanelAddsSharedTrafficAndLeavesTheRestAlone(t *testing.T) {
 	kept, seen := slices.Concat(operatorSteps, gatewayFaults, brokerFaults, publishSteps), map[Step]bool{}
 	for seed := range uint64(50) {
