@@ -68,7 +68,11 @@ func (k *link) readPublish(h packet.Header) error {
 	if h.Size() > s.listener.MaxPacketBytes {
 		p, err := k.skipPublish(h)
 		if err == nil {
-			k.dropOversized(&p, h.Size(), "the listener's max_packet_bytes")
+			limit := "the listener's max_packet_bytes"
+			if s.share != nil {
+				limit = "the limit of shared topics"
+			}
+			k.dropOversized(&p, h.Size(), limit)
 		}
 		return err
 	}

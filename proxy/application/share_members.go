@@ -36,6 +36,8 @@ type member struct {
 	values         map[string]*message // the latest unfinished retained copy for it, by topic
 	missedTopics   map[string]bool     // why it is Outdated; nil if that is not known
 	setbacks       int                 // counts the events after which it must be filled again
+	undecided      map[string]bool     // retained topics on which it differs from the others
+	partial        bool                // it counts as filled only because no member was
 	fillProblem    string
 	warning        string
 
@@ -43,7 +45,7 @@ type member struct {
 	moved    time.Time
 	lastID   uint16 // of its last message
 	inRow    int    // messages with consecutive identifiers
-	queued   int    // messages since it last had no queue
+	queued   int    // messages until its link first had no queue
 }
 
 // ShareStatus describes a shared topic that this gateway carries.
@@ -83,7 +85,7 @@ func (sh *Share) noteLink(k *link) {
 	}
 	m.late, m.progress, m.moved, m.inRow, m.queued = false, 0, time.Now(), 0, 0
 	// A broker queues nothing with QoS 0, and after a crash it returns with the session and the values of its last save.
-	m.doubted, m.onlyReceives = true, k.version != mqtt.V5
+	m.doubted, m.partial, m.onlyReceives = true, false, k.version != mqtt.V5
 	if m.setbacks++; m.joined && !k.sessionPresent {
 		m.Filled, m.emptied = false, true
 		if k.version == mqtt.V5 {
@@ -104,19 +106,27 @@ func (sh *Share) watchQueue(k *link, id uint16) {
 	switch m.lastID = id; {
 	case gap == 0:
 		m.inRow++
-	case m.inRow >= usualQueue-1 && gap < 1<<15:
+	case m.inRow >= usualQueue*9/10 && gap < 1<<15:
 		m.Dropped += uint64(gap)
 		sh.noteLoss(m, fmt.Sprintf("dropped %d messages before the gateway fetched them; raise its queue limit", gap))
 	default:
 		m.inRow = 0
 	}
-	if k.probe.proofs > 0 || !k.sessionPresent {
-		return
+	if k.probe.proofs == 0 && k.sessionPresent {
+		m.queued++
 	}
-	if m.queued++; m.queued == usualQueue {
-		m.warning = fmt.Sprintf("had %d or more messages queued at %s; it has dropped those beyond its queue limit",
-			usualQueue, time.Now().UTC().Format(time.RFC3339))
+}
+
+// judgeQueue reports the queue that a member had kept for the gateway, if it was as long as the usual limit.
+func (sh *Share) judgeQueue(m *member) {
+	switch {
+	case m.queued > usualQueue*11/10:
+		m.warning = fmt.Sprintf("had %d messages queued at %s; it has dropped any beyond its queue limit",
+			m.queued, time.Now().UTC().Format(time.RFC3339))
+	case m.queued >= usualQueue:
+		sh.noteLoss(m, fmt.Sprintf("had %d messages queued, which is the usual limit, so it has probably dropped more", m.queued))
 	}
+	m.queued = 0
 }
 
 func (sh *Share) noteLoss(m *member, text string) {
@@ -157,6 +167,9 @@ func (sh *Share) watchMembers() {
 	for l, m := range sh.members {
 		if k := l.link; k != nil && (k.progress != m.progress || len(k.inFlight)+k.waiting.len() == 0) {
 			m.progress, m.moved = k.progress, time.Now()
+		}
+		if l.link != nil && l.link.probe.proofs > 0 {
+			sh.judgeQueue(m)
 		}
 		m.late = time.Since(m.moved) > sh.srv.timers.check
 		m.joined = m.joined || l.link != nil && l.subscribed
@@ -228,6 +241,8 @@ func (sh *Share) Status() ShareStatus {
 			out.Problem = "it may lack retained values: " + m.fillProblem
 		case !m.Filled && !m.onlyReceives:
 			out.Warning = "it is getting the retained values of the others"
+		case len(m.undecided) > 0:
+			out.Warning = fmt.Sprintf("%d retained values differ from those of the others until they are published again", len(m.undecided))
 		case k.version != mqtt.V5:
 			out.Warning = "it only receives, because it lacks MQTT 5; messages that are published there do not cross"
 		}

@@ -30,13 +30,16 @@ type lastWrite struct {
 // fillPlan is what makes a member's values agree with those of the others.
 type fillPlan struct {
 	toMember, toOthers []packet.Publish
-	undecided          int // topics that stay different, because nothing shows which side is newer
+	undecided          []string // topics that stay different, because nothing shows which side is newer
 }
 
 // noteValue remembers what a fill must know of a live retained message. The caller holds the session's lock.
 func (sh *Share) noteValue(p *packet.Publish) {
 	if sh.touched != nil {
 		sh.touched[string(p.Topic)] = true
+	}
+	for _, m := range sh.members {
+		delete(m.undecided, string(p.Topic))
 	}
 	if sh.written == nil || len(sh.written) >= maxMissedTopics {
 		sh.written = map[string]lastWrite{}
@@ -45,8 +48,13 @@ func (sh *Share) noteValue(p *packet.Publish) {
 }
 
 // planFill compares the values of a member with those of a filled one. It deletes only what is known to be deleted,
-// because a listing may be incomplete.
-func (m *member) planFill(own, others values, written map[string]lastWrite) (plan fillPlan) {
+// because a listing may be incomplete. Nor does it bring back a value that a member has had and may have deleted.
+// partial says that the other member has not had all values.
+func (m *member) planFill(own, others values, partial bool, written map[string]lastWrite) (plan fillPlan) {
+	isWritten := func(topic string) bool {
+		last, seen := written[topic]
+		return seen && !last.deletes
+	}
 	isOld := func(topic string) bool {
 		return m.onlyReceives || m.Outdated && (m.missedTopics == nil || m.missedTopics[topic]) ||
 			written[topic].queued && !m.emptied
@@ -56,14 +64,14 @@ func (m *member) planFill(own, others values, written map[string]lastWrite) (pla
 		other := others[topic]
 		switch isCopy := !value.copied.IsZero(); {
 		case has && bytes.Equal(value.Payload, other.Payload):
-		case has && m.fresh && m.founder:
-			plan.undecided++
+		case has && m.fresh && m.founder, !has && m.Filled && !m.onlyReceives && !other.copied.IsZero() && !isWritten(topic):
+			plan.undecided = append(plan.undecided, topic)
 		case !has || isOld(topic) || isCopy && (other.copied.IsZero() || other.copied.After(value.copied)):
 			plan.toMember = append(plan.toMember, other.Publish)
 		case !other.copied.IsZero() || m.emptied:
 			plan.toOthers = append(plan.toOthers, value.Publish)
 		default:
-			plan.undecided++
+			plan.undecided = append(plan.undecided, topic)
 		}
 	}
 	for _, topic := range slices.Sorted(maps.Keys(own)) {
@@ -72,8 +80,8 @@ func (m *member) planFill(own, others values, written map[string]lastWrite) (pla
 		case written[topic].deletes && (isOld(topic) || !own[topic].copied.IsZero()):
 			plan.toMember = append(plan.toMember, packet.Publish{Topic: []byte(topic), Retain: true})
 		case m.onlyReceives:
-		case isOld(topic) && !m.fresh:
-			plan.undecided++
+		case isOld(topic) && !m.fresh, m.Filled && !partial && !own[topic].copied.IsZero() && !isWritten(topic):
+			plan.undecided = append(plan.undecided, topic)
 		default:
 			plan.toOthers = append(plan.toOthers, own[topic].Publish)
 		}

@@ -187,7 +187,7 @@ func TestPlanFill(t *testing.T) {
 		}
 		return values{"t": v}
 	}
-	outdated := fsm.ShareMember{Outdated: true}
+	outdated, filled := fsm.ShareMember{Outdated: true}, member{ShareMember: fsm.ShareMember{Filled: true}}
 	missed := func(topic string) member {
 		return member{ShareMember: outdated, missedTopics: map[string]bool{topic: true}}
 	}
@@ -213,11 +213,18 @@ func TestPlanFill(t *testing.T) {
 		{"missed another", missed("u"), written, none, lastWrite{}, "gives own"},
 		{"missed deletion", missed("t"), written, none, lastWrite{deletes: true}, "gets "},
 		{"no proof of a deletion", member{ShareMember: outdated}, copied, none, lastWrite{}, "undecided"},
+		{"perhaps deleted here", filled, none, copied, lastWrite{}, "undecided"},
+		{"perhaps deleted there", filled, copied, none, lastWrite{}, "undecided"},
+		{"lost in a crash", filled, none, copied, lastWrite{queued: true}, "gets other"},
 		{"without MQTT 5", member{onlyReceives: true}, written, none, lastWrite{}, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			plan := c.member.planFill(build(c.own, "own"), build(c.other, "other"), map[string]lastWrite{"t": c.last})
-			got := strings.Repeat("undecided", plan.undecided)
+			seen := map[string]lastWrite{}
+			if c.last != (lastWrite{}) {
+				seen["t"] = c.last
+			}
+			plan := c.member.planFill(build(c.own, "own"), build(c.other, "other"), false, seen)
+			got := strings.Repeat("undecided", len(plan.undecided))
 			for _, p := range plan.toMember {
 				got += "gets " + string(p.Payload)
 			}

@@ -25,6 +25,8 @@ const (
 	fillRetry = 10 * time.Second
 )
 
+var errNotNow = errors.New("a member is not connected, or messages are waiting to cross")
+
 // fillMembers fills one member after the other, until the Share ends.
 func (sh *Share) fillMembers() {
 	retryAt := map[fsm.Leg]time.Time{}
@@ -36,8 +38,11 @@ func (sh *Share) fillMembers() {
 				continue
 			}
 			if source := sh.chooseSource(); source != nil && source != l {
-				if m.fillProblem = ""; !sh.tryFill(l, source) {
+				m.fillProblem = ""
+				if filled := sh.tryFill(l, source); m.fillProblem != "" {
 					retryAt[l.place] = time.Now().Add(fillRetry)
+				} else if !filled {
+					retryAt[l.place] = time.Now().Add(sh.srv.timers.check)
 				}
 			}
 		}
@@ -62,7 +67,9 @@ func (sh *Share) chooseSource() *leg {
 		func(l *leg) bool { return !sh.members[l].onlyReceives && !anyFilled },
 	} {
 		if i := slices.IndexFunc(legs, func(l *leg) bool { return suits(l) && sh.isReady(l) }); i >= 0 {
-			sh.members[legs[i]].noteFilled()
+			m := sh.members[legs[i]]
+			m.partial = m.partial || !m.Filled
+			m.noteFilled()
 			return legs[i]
 		}
 	}
@@ -82,38 +89,47 @@ func (sh *Share) tryFill(l, source *leg) bool {
 	defer func() { sh.touched = nil }()
 	own, others, err := sh.listBoth(l, source)
 	if err != nil {
-		m.fillProblem = err.Error()
+		if !errors.Is(err, errNotNow) {
+			m.fillProblem = err.Error()
+		}
 		return false
 	}
 	if m.setbacks+from.setbacks != setbacks {
 		return false
 	}
-	plan := m.planFill(own, others, sh.written)
+	for topic := range sh.touched {
+		delete(own, topic)
+		delete(others, topic)
+	}
+	plan := m.planFill(own, others, from.partial, sh.written)
 	sh.sendValues(plan.toMember, source, func(to *leg) bool { return to == l })
 	sh.sendValues(plan.toOthers, l, func(to *leg) bool { return to != l && sh.members[to].Filled })
 	if !sh.flush(sh.ctx) || m.setbacks+from.setbacks != setbacks {
 		return false
 	}
-	if m.noteFilled(); plan.undecided > 0 {
-		m.warning = fmt.Sprintf("%d retained values differ from those at %s until they are published again", plan.undecided, source.name)
+	m.noteFilled()
+	m.undecided = map[string]bool{}
+	for _, topic := range plan.undecided {
+		if !sh.touched[topic] {
+			m.undecided[topic] = true
+		}
 	}
-	if sent := len(plan.toMember) + len(plan.toOthers); sent+plan.undecided > 0 {
-		sh.log.Info("retained values of shared topic copied", "broker", l.name, "values", sent, "different", plan.undecided)
+	if sent := len(plan.toMember) + len(plan.toOthers); sent+len(plan.undecided) > 0 {
+		sh.log.Info("retained values of shared topic copied", "broker", l.name, "values", sent, "different", len(plan.undecided))
 	}
 	return true
 }
 
 // listBoth lists two members between two flushes, so that a value which is crossing is in both listings or in sh.touched.
 func (sh *Share) listBoth(a, b *leg) (ofA, ofB values, err error) {
-	errBehind := errors.New("messages are waiting to cross")
 	if !sh.flush(sh.ctx) {
-		return nil, nil, errBehind
+		return nil, nil, errNotNow
 	}
 	if ofA, err = sh.listMember(a); err == nil {
 		ofB, err = sh.listMember(b)
 	}
 	if err == nil && !sh.flush(sh.ctx) {
-		err = errBehind
+		err = errNotNow
 	}
 	return ofA, ofB, err
 }
@@ -121,7 +137,7 @@ func (sh *Share) listBoth(a, b *leg) (ofA, ofB values, err error) {
 func (sh *Share) listMember(l *leg) (values, error) {
 	k, c := l.link, sh.srv.opts.Tables.Topology().ClusterByID(l.place.Cluster)
 	if k == nil || c == nil {
-		return nil, errors.New(l.name + " is not connected")
+		return nil, errNotNow
 	}
 	sh.mu.Unlock()
 	defer sh.mu.Lock()
