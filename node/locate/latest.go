@@ -22,6 +22,8 @@ func (r *Router) FindLatest(ctx context.Context, key fsm.DeviceKey, ask bool) (_
 	// After a move, applications write at the new home before the device has been there.
 	if (len(legs) == 0 || moved) && rec.leg != (fsm.Leg{}) {
 		legs = append(legs, rec.leg)
+	} else if len(legs) == 0 && rec.home.Cluster != nil { // it has never connected, so it has no node yet
+		legs = rec.home.Cluster.Legs()
 	}
 	s := r.surveyFilters(&rec, ask)
 	if !ask {
