@@ -140,3 +140,13 @@ func TestLatestPlace(t *testing.T) {
 		w.expectLatest("")
 	})
 }
+
+func TestLatestPlaceOfADeviceWithoutANode(t *testing.T) {
+	play(t, func(w *world) {
+		w.writeAll(func(g *gateway) { g.Assign("new", "west") })
+		legs, _, _ := w.router.FindLatest(w.Context(), "new", true)
+		if want := w.gateways[0].Topology().Cluster("west").Legs(); !slices.Equal(legs, want) {
+			w.Errorf("the latest place is %v, want %v", legs, want)
+		}
+	})
+}
