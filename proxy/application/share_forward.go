@@ -1,6 +1,7 @@
 package application
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -120,7 +121,8 @@ func (sh *Share) spread(c *crossing) {
 		case l == c.origin:
 			// The value of another writer is about to replace this one at its own broker. So it goes there again, and
 			// all members end with the same value.
-			if other := to.values[string(c.Topic)]; c.Retain && other != nil && len(other.takenBy) == 0 {
+			other := to.values[string(c.Topic)]
+			if c.Retain && other != nil && len(other.takenBy) == 0 && !bytes.Equal(other.Payload, c.Payload) {
 				sh.addCopy(c, to.lane, l, mark{c.mark.sent.Add(time.Microsecond), c.mark.earlier})
 			}
 		case l.link == nil && l.retired, joinsAny(t, older, l.place):

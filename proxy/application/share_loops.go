@@ -129,6 +129,10 @@ func (sh *Share) testLoop(suspect *crossing, silence time.Duration) {
 	isLoop, isCleared := true, false
 	for round := 0; round < loopRounds && isLoop && !sh.closing; round++ {
 		w.holds = isSuspect
+		// A loop can multiply its messages. Those that are on their way still arrive, and they make each turn longer.
+		began := time.Now()
+		sh.waitUntil(sh.ctx, slowRepeat, sh.isCalm)
+		silence = max(silence, min(time.Since(began), time.Second))
 		isLoop = !comesAgain(time.Now().Add(silence), silence*time.Duration(2+round%3))
 		sh.resumeTopic()
 		if isLoop = isLoop && comesAgain(time.Now(), 2*silence); isLoop && round%2 == 0 {
@@ -154,6 +158,16 @@ func (sh *Share) testLoop(suspect *crossing, silence time.Duration) {
 	}
 	w.rest = min(max(2*w.rest, quickRepeat), maxTestRest)
 	w.testing, w.restEnd = false, time.Now().Add(w.rest)
+}
+
+// isCalm reports whether few messages are on their way, apart from those that a test holds back.
+func (sh *Share) isCalm() bool {
+	hasQueue := func(l *leg) bool { return l.link != nil && l.link.probe.proofsDue > 0 && !sh.members[l].late }
+	waiting := 0
+	for _, q := range sh.outbound.lanes {
+		waiting += len(q.messages)
+	}
+	return waiting < smallestWindow && !slices.ContainsFunc(sh.legs, hasQueue)
 }
 
 // resumeTopic sends the messages that a test has held back.

@@ -212,7 +212,7 @@ func TestSharedTopicStopsAtABridge(t *testing.T) {
 	for _, version := range []string{"mqttv311", "mqttv50"} {
 		w.share(version + "/#")
 		w.eventually("the stop at the bridge of "+version, func() (bool, string) {
-			w.publish(sender, version+"/hall", time.Now().String(), false)
+			w.publish(sender, version+"/hall", time.Now().String(), true)
 			topic, err := w.admin.SharedTopic(w.ctx, version+"/#")
 			return topic.State == "stopped", fmt.Sprint(topic, err)
 		})
