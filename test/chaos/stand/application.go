@@ -17,8 +17,8 @@ import (
 var queueingConfig = fmt.Sprintf("listener %d\nallow_anonymous true\nset_tcp_nodelay true\nmax_queued_messages 0\n",
 	mqttPort)
 
-// StartTraffic starts four Mosquitto clusters with devices, and applications that list them. The
-// caller closes the result.
+// StartTraffic starts four Mosquitto clusters with devices, and applications that list them. The clusters share
+// topics, on which the devices reach each other. The caller closes the result.
 func (s *Stand) StartTraffic(ctx context.Context) (*traffic.Traffic, error) {
 	if err := os.WriteFile(filepath.Join(s.dir, "config", "queueing.conf"), []byte(queueingConfig), 0o644); err != nil {
 		return nil, err
@@ -29,6 +29,11 @@ func (s *Stand) StartTraffic(ctx context.Context) (*traffic.Traffic, error) {
 	if err := errors.Join(added, s.Settle(ctx)); err != nil {
 		return nil, err
 	}
+	for _, filter := range traffic.ListSharedFilters() {
+		if err := s.shareTopic(ctx, filter, all); err != nil {
+			return nil, err
+		}
+	}
 	var addresses []string
 	for _, g := range s.Gateways {
 		addresses = append(addresses, fmt.Sprintf("%s:%d", g.Address, applicationPort))
@@ -38,11 +43,34 @@ func (s *Stand) StartTraffic(ctx context.Context) (*traffic.Traffic, error) {
 		s.traffic.AddDevices(fmt.Sprintf("%s:%d", s.proxy.address, mqttPort), listTrafficKeys(n), true)
 	}
 	s.traffic.AddRoamers(fmt.Sprintf("%s:%d", s.proxy.address, mqttPort), listRoamers())
+	s.traffic.StartSharedStreams()
 	if _, wrong := s.traffic.Judge(ctx); len(wrong) > 0 {
 		s.traffic.Close()
 		return nil, fmt.Errorf("applications before the first fault: %q", wrong)
 	}
 	return s.traffic, nil
+}
+
+// shareTopic returns when a gateway has subscribed to the filter in the traffic clusters with these numbers.
+func (s *Stand) shareTopic(ctx context.Context, filter string, clusters []int) error {
+	var spec client.SharedTopicSpec
+	for _, n := range clusters {
+		spec.Clusters = append(spec.Clusters, nameTrafficCluster(n))
+	}
+	err := s.retry(ctx, "share "+filter, func(api *client.Client) error {
+		_, err := api.ShareTopic(ctx, filter, spec, client.WriteOptions{WaitAll: true, WaitTimeout: apiTimeout})
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return s.retry(ctx, "shared topic "+filter, func(api *client.Client) error {
+		topic, err := api.SharedTopic(ctx, filter)
+		if err == nil && topic.State != "running" {
+			err = fmt.Errorf("%s: %s", topic.State, topic.Problem)
+		}
+		return err
+	})
 }
 
 // ExtendTraffic adds the third cluster of the applications.

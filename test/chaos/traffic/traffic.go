@@ -20,12 +20,20 @@ const (
 	guestTime  = 4 * time.Second        // after which an application tries its own gateway again
 	napTime    = 2 * time.Second        // on average; a roamer that naps is awake for twice as long
 	finishWait = time.Minute
+
+	groupTopic = "groups/all"
 )
+
+// ListSharedFilters returns the filters that the gateways must share before [Traffic.StartSharedStreams].
+func ListSharedFilters() []string { return []string{"groups/#", nameInbox("+")} }
+
+func nameInbox(key string) string { return "devices/" + key + "/inbox" }
 
 // Traffic is the clients of one run.
 type Traffic struct {
 	ledger       ledger
 	applications []*client
+	devices      []*client
 	life         context.Context
 	end          context.CancelFunc
 	running      sync.WaitGroup
@@ -64,11 +72,12 @@ func (t *Traffic) AddDevices(address string, keys []string, newCluster bool) {
 func (t *Traffic) addDevice(address, key string, version byte, newCluster bool) *client {
 	down := "devices/" + key + "/down"
 	device := t.startClient(harness.DeviceOptions{
-		Address: address, ClientID: key, Version: version, Subscribe: []string{down},
+		Address: address, ClientID: key, Version: version, Subscribe: []string{down, groupTopic, nameInbox(key)},
 	}, address)
-	t.startStreams(device, "devices/"+key+"/up", newCluster, t.applications...)
+	t.devices = append(t.devices, device)
+	t.startStreams(key, device, "devices/"+key+"/up", newCluster, t.applications...)
 	for _, application := range t.applications {
-		t.startStreams(application, down, false, device)
+		t.startStreams(application.options.ClientID, application, down, false, device)
 	}
 	return device
 }
@@ -80,6 +89,19 @@ func (t *Traffic) AddRoamers(address string, keys []string) {
 		device := t.addDevice(address, key, byte(4+i/2%2), true)
 		device.roams.Store(true)
 		device.naps.Store(i%2 == 1)
+	}
+}
+
+// StartSharedStreams has the present devices publish to each other: each one to a group of all, and to the inboxes of
+// two others. Devices that are added later must be in clusters that share nothing.
+func (t *Traffic) StartSharedStreams() {
+	for i, from := range t.devices {
+		key := from.options.ClientID
+		t.startStreams(key+"/group", from, groupTopic, false, t.devices...)
+		for _, distance := range []int{2, 5} { // pairs of fixed devices, of roamers, and mixed ones
+			to := t.devices[(i+distance)%len(t.devices)]
+			t.startStreams(key+"/inbox", from, nameInbox(to.options.ClientID), false, to)
+		}
 	}
 }
 
@@ -155,22 +177,23 @@ func (t *Traffic) stayConnected(c *client, balancer string) {
 	}
 }
 
-func (t *Traffic) startStreams(from *client, topic string, lateJoin bool, receivers ...*client) {
+// startStreams begins to publish. name stands for the sender in the ledger, and tells its topics apart.
+func (t *Traffic) startStreams(name string, from *client, topic string, lateJoin bool, receivers ...*client) {
 	for _, to := range receivers {
-		t.ledger.openAccount(stream{from.options.ClientID, to.options.ClientID}, lateJoin)
+		t.ledger.openAccount(stream{name, to.options.ClientID}, lateJoin)
 	}
-	t.running.Go(func() { t.sendMessages(from, topic, receivers) })
+	t.running.Go(func() { t.sendMessages(name, from, topic, receivers) })
 }
 
 // sendMessages begins when the receivers have had their SUBACK. It sends no number twice.
-func (t *Traffic) sendMessages(from *client, topic string, receivers []*client) {
+func (t *Traffic) sendMessages(name string, from *client, topic string, receivers []*client) {
 	for _, to := range receivers {
 		select {
 		case <-to.subscribed:
 		case <-t.life.Done():
 		}
 	}
-	for name, number := from.options.ClientID, 1; pause(t.life); number++ {
+	for number := 1; pause(t.life); number++ {
 		conn := from.conn.Load()
 		if conn == nil {
 			continue
