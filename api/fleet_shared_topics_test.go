@@ -15,7 +15,7 @@ shared_topics:
   - {filter: "groups/#", clusters: [west, east], credential: "env:SHARE"}
   - {filter: "#"}
 `
-	sharingChanges = "add cluster east, add cluster west, add shared_topic #, add shared_topic groups/#"
+	sharingChanges = "add cluster east, add cluster west, add settings shared topic #, add settings shared topic groups/#"
 )
 
 func TestFleetHasSharedTopics(t *testing.T) {
@@ -31,8 +31,8 @@ func TestFleetHasSharedTopics(t *testing.T) {
 	const less = `
 clusters: {west: {addresses: {w1: "10.0.1.1:1883"}}}
 shared_topics: [{filter: "groups/#", clusters: [west]}]`
-	g.wantChanges(less, true, "remove cluster east, remove shared_topic #, update shared_topic groups/#")
-	g.wantChanges("shared_topics: []", true, "remove shared_topic groups/#")
+	g.wantChanges(less, true, "remove cluster east, remove settings shared topic #, update settings shared topic groups/#")
+	g.wantChanges("shared_topics: []", true, "remove settings shared topic groups/#")
 }
 
 func TestFleetLeavesASharedTopicStopped(t *testing.T) {

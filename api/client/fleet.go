@@ -34,7 +34,7 @@ const (
 // FleetChange is the difference in one object.
 type FleetChange struct {
 	Action string       `json:"action" enum:"add,update,remove"`
-	Kind   string       `json:"kind" enum:"cluster,rule,rules,policy,settings,shared_topic" doc:"rules: their order"`
+	Kind   string       `json:"kind" enum:"cluster,rule,rules,policy,settings" doc:"rules: their order; settings with a name: a shared topic"`
 	Name   string       `json:"name,omitempty"`
 	Fields []FleetField `json:"fields,omitempty"`
 }

@@ -29,16 +29,18 @@ func Diff(old, next client.Fleet, defaults client.ClusterSpec) []client.FleetCha
 	}
 	changes = appendUpdate(changes, "policy", "", old.Policy, next.Policy)
 	changes = appendUpdate(changes, "settings", "", old.Settings, next.Settings)
-	return diffObjects(changes, "shared_topic", indexSharedTopics(old.SharedTopics), indexSharedTopics(next.SharedTopics))
+	return diffObjects(changes, "settings", indexSharedTopics(old.SharedTopics), indexSharedTopics(next.SharedTopics))
 }
 
-// indexSharedTopics returns the other fields of shared topics by their filters.
+// indexSharedTopics returns the other fields of shared topics, by "shared topic FILTER". They count as settings, because
+// released clients know no other kinds of changes.
 func indexSharedTopics(topics []client.FleetSharedTopic) map[string]map[string]any {
 	byFilter := map[string]map[string]any{}
 	for _, s := range topics {
-		byFilter[s.Filter] = map[string]any{"clusters": s.Clusters}
+		name := "shared topic " + s.Filter
+		byFilter[name] = map[string]any{"clusters": s.Clusters}
 		if s.Credential != "" {
-			byFilter[s.Filter]["credential"] = s.Credential
+			byFilter[name]["credential"] = s.Credential
 		}
 	}
 	return byFilter
