@@ -261,6 +261,9 @@ func stick(t *testing.T, l *line, direction int) {
 	t.Helper()
 	from, chunk := []net.Conn{l.device, l.broker}[direction], bytes.Repeat([]byte{0x30, 0}, 4<<10)
 	for carried := uint64(0); ; {
+		for _, c := range []net.Conn{l.device, l.broker} { // the limit is for one chunk, and there are hundreds
+			_ = c.SetDeadline(time.Now().Add(patience))
+		}
 		if _, err := from.Write(chunk); err != nil {
 			t.Fatal(err)
 		}
