@@ -19,6 +19,8 @@ const (
 	// silentChecks applies instead to the applications of a gateway that does not answer and that gossip shows as gone.
 	silentChecks = 60
 	maxNamed     = 3 // applications in one alarm
+	// maxReordered applies instead to the alarm about order, because `application list` does not show whom that concerns.
+	maxReordered = 64
 )
 
 func repeatCheck(ctx context.Context, check func()) {
@@ -78,7 +80,7 @@ func (o *Overview) WatchConnections(ctx context.Context) {
 // describeReordered names the applications that this gateway has seen getting messages in an uncertain order. The
 // leader adds those whose records say so, because their gateways may have stopped.
 func (o *Overview) describeReordered() string {
-	var ids, texts []string
+	var ids []string
 	if o.ListReordered != nil {
 		ids = o.ListReordered()
 	}
@@ -89,11 +91,18 @@ func (o *Overview) describeReordered() string {
 			}
 		}
 	}
-	for _, id := range ids {
-		const text = "application %.64q got a device's queued messages from two brokers, in any order"
-		texts = append(texts, fmt.Sprintf(text, id))
+	if len(ids) == 0 {
+		return ""
 	}
-	return joinFirst(texts)
+	slices.Sort(ids)
+	var names []string
+	for _, id := range ids[:min(len(ids), maxReordered)] {
+		names = append(names, fmt.Sprintf("%.64q", id))
+	}
+	if len(ids) > len(names) {
+		names = append(names, fmt.Sprintf("and %d more that the logs of their gateways name", len(ids)-len(names)))
+	}
+	return "a device's queued messages came from two brokers, in any order, to these applications: " + strings.Join(names, ", ")
 }
 
 // recordVersion is one state of a record.

@@ -134,6 +134,16 @@ func TestOrderAlarmNamesTheApplication(t *testing.T) {
 	})
 }
 
+func TestOrderAlarmNamesEveryApplicationOfAMove(t *testing.T) {
+	ids := []string{"billing", "collector", "responder", "worker-1", "worker-2"}
+	text := (&Overview{ListReordered: func() []string { return ids }}).describeReordered()
+	for _, id := range ids {
+		if !strings.Contains(text, `"`+id+`"`) {
+			t.Errorf("alarm %q lacks %s", text, id)
+		}
+	}
+}
+
 func TestOrderAlarmOutlastsItsGateway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &rig{Tables: tables.WithBudget(t, 0, 0, 1)}

@@ -83,6 +83,7 @@ func (s *session) noteMixUp() {
 	s.srv.mixUps.add(s.key.ClientID)
 	if now := time.Now().UnixMilli(); now-s.inbound.reordered >= mixUpPause.Milliseconds() {
 		s.inbound.reordered = now
+		s.log.Warn("application got a device's queued messages from two brokers, in any order")
 		s.noteChange()
 	}
 }
