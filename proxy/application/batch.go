@@ -155,8 +155,11 @@ func (k *link) sendWaiting() {
 			t.settle(failure)
 			continue
 		}
-		if k.out.isFull() || p.QoS > 0 && len(k.inFlight) >= k.window ||
-			t.message.cost > bufferBytes && k.session.countUnsentBytes() >= queueBytes {
+		if k.out.isFull() || p.QoS > 0 && len(k.inFlight) >= k.window {
+			return
+		}
+		if t.message.cost > bufferBytes && k.session.countUnsentBytes() >= queueBytes {
+			k.session.outbound.lacksRoom = true
 			return
 		}
 		alone := t.message.breaks == maxSends-1
@@ -179,11 +182,13 @@ func (s *session) countUnsentBytes() (sum int) {
 	return sum
 }
 
-// refillOutbox serves all links, because their outboxes share a limit.
+// refillOutbox also serves the other links if one of them waits for the limit that their outboxes share.
 func (k *link) refillOutbox() {
-	if len(k.session.outbound.lanes) == 0 {
+	if !k.session.outbound.lacksRoom {
+		k.sendWaiting()
 		return
 	}
+	k.session.outbound.lacksRoom = false
 	for _, l := range k.session.legs {
 		if l.link != nil {
 			l.link.sendWaiting()
@@ -219,7 +224,6 @@ func (k *link) settleTransfer(ack packet.Ack) {
 		return
 	}
 	delete(k.inFlight, ack.ID)
-	k.awaitsMore.Store(len(k.inFlight) > 0)
 	if k.progress++; k.leaving {
 		k.session.changed.Broadcast()
 	}
@@ -231,6 +235,7 @@ func (k *link) settleTransfer(ack packet.Ack) {
 	}
 	t.settle(o)
 	k.sendWaiting()
+	k.awaitsMore.Store(len(k.inFlight) > 0 && len(k.out.buffer) == 0)
 }
 
 func (k *link) describeRefusal(code byte) outcome {

@@ -3,7 +3,6 @@ package application
 import (
 	"fmt"
 	"net"
-	"slices"
 	"sync"
 	"time"
 
@@ -11,12 +10,6 @@ import (
 
 	"github.com/turnout-mqtt/turnout/proxy/application/packet"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
-)
-
-const (
-	// backlog is more than the fixed windows of RabbitMQ and EMQX, whose rate a pause would limit.
-	backlog  = 100
-	busyTime = time.Second
 )
 
 // deliveries are the messages on their way to the application. The session's lock guards them.
@@ -119,20 +112,6 @@ func (k *link) readPublish(h packet.Header) error {
 		s.deliverMessages()
 	}
 	return nil
-}
-
-// isBusy reports whether the leg has lately had a backlog, and no PUBACK of a broker is awaited.
-func (l *leg) isBusy() bool {
-	if l.unacked >= backlog {
-		l.backlogged = time.Now()
-	}
-	return l.session.share == nil && l.session.outbound.open == 0 && time.Since(l.backlogged) < busyTime
-}
-
-// isBusy reports whether the application owes PUBACKs to busy legs, and to no others. The caller holds s.mu.
-func (s *session) isBusy() bool {
-	hurries := func(l *leg) bool { return l.unacked > 0 && !l.isBusy() }
-	return len(s.inbound.open) > 0 && !slices.ContainsFunc(s.legs, hurries)
 }
 
 // skipPublish reads a message without holding it in memory. The caller holds s.mu, which is released meanwhile.

@@ -31,7 +31,7 @@ type link struct {
 	began   time.Time
 	stop    context.CancelCauseFunc
 
-	awaitsMore atomic.Bool // a PUBACK has come, and others are still due
+	awaitsMore atomic.Bool // a PUBACK has come, others are still due, and nothing is about to be sent
 
 	// From the CONNACK.
 	offers         packet.Properties
@@ -67,7 +67,7 @@ func newLink(l *leg, n fsm.Node, conn net.Conn, v mqtt.Version) *link {
 		inFlight: map[uint16]*transfer{}, requests: map[uint16]*exchange{}, denied: map[string]byte{},
 	}
 	k.out.ready.L, k.probe.wake = &l.session.mu, make(chan struct{}, 1)
-	source := gatherReads(conn, conn, bufferBytes/4, &l.session.mu, l.isBusy)
+	source := gatherReads(conn, conn, bufferBytes/4, &l.session.mu, k.limitPause)
 	k.in = bufio.NewReaderSize(readerFunc(func(p []byte) (int, error) {
 		if k.pingInterval > 0 { // only time spent reading counts as the broker's silence
 			_ = conn.SetReadDeadline(time.Now().Add(3 * l.session.srv.timers.ping))

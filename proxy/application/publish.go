@@ -24,6 +24,7 @@ type publishes struct {
 	unreleased map[uint16]bool // QoS 2: no PUBREL has come yet
 	open       int
 	bytes      int
+	lacksRoom  bool // a large message waits until the outboxes of the links have shrunk
 	count      uint64
 	metric     prometheus.Counter
 }

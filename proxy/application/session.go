@@ -131,7 +131,7 @@ func (s *session) writePackets() {
 
 func (s *session) readPackets(source io.Reader) error {
 	const fewAcks = 512 // bytes
-	source = gatherReads(source, s.client.Socket, fewAcks, &s.mu, s.isBusy)
+	source = gatherReads(source, s.client.Socket, fewAcks, &s.mu, s.limitPause)
 	in := bufio.NewReaderSize(readerFunc(func(p []byte) (int, error) {
 		var deadline time.Time
 		if s.connect.KeepAlive > 0 {

@@ -67,34 +67,6 @@ type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
-// Bounds of the pause before a read that would most likely bring only a packet or two.
-const (
-	minGather = time.Millisecond
-	maxGather = 4 * time.Millisecond
-)
-
-// gatherReads saves system calls under load. Peers write each packet by itself, and a gateway that keeps up would
-// read and write each by itself too. So while busy, it pauses for as long as about few bytes take to arrive.
-func gatherReads(source io.Reader, socket net.Conn, few int, mu *sync.Mutex, busy func() bool) io.Reader {
-	last, period := few, minGather
-	return readerFunc(func(p []byte) (_ int, err error) {
-		mu.Lock()
-		wait := last < 2*few && busy()
-		mu.Unlock()
-		if wait {
-			setLowWater(socket, bufferBytes)                                 // or the runtime's poller would still wake for each packet
-			time.Sleep(period - time.Duration(time.Now().UnixNano())%period) // all connections wake together
-			setLowWater(socket, 1)
-		}
-		if last, err = source.Read(p); last >= few {
-			period = max(period/2, minGather)
-		} else if wait && last < few/2 {
-			period = min(period*2, maxGather)
-		}
-		return last, err
-	})
-}
-
 func closeWrite(conn net.Conn) {
 	if half, ok := conn.(interface{ CloseWrite() error }); ok {
 		_ = half.CloseWrite()

@@ -173,12 +173,17 @@ func BenchmarkReceive(b *testing.B) {
 	}
 }
 
-// BenchmarkFlush compares the rates of an application that acknowledges once a second.
+// BenchmarkFlush compares the rates of an application that acknowledges once a second. The smaller of two windows limits
+// them: the broker's, and the leg's range of packet identifiers.
 func BenchmarkFlush(b *testing.B) {
-	brokers := startBrokers(b, 3, "max_inflight_messages 3000\n")
-	address, pid := startGateway(b, brokers)
-	b.Run("direct", func(b *testing.B) { measureRate(b, brokers, brokers, subscribeAndFlush, 0) })
-	b.Run("turnout", func(b *testing.B) { measureRate(b, brokers, []string{address}, subscribeAndFlush, pid) })
+	for _, window := range []int{1000, 2000, 3000} {
+		b.Run(fmt.Sprint("window", window), func(b *testing.B) {
+			brokers := startBrokers(b, 3, fmt.Sprintln("max_inflight_messages", window))
+			address, pid := startGateway(b, brokers)
+			b.Run("direct", func(b *testing.B) { measureRate(b, brokers, brokers, subscribeAndFlush, 0) })
+			b.Run("turnout", func(b *testing.B) { measureRate(b, brokers, []string{address}, subscribeAndFlush, pid) })
+		})
+	}
 }
 
 // BenchmarkBrokers measures what more brokers cost: the median time from dialing to the SUBACK and the gateway's
