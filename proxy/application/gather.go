@@ -15,6 +15,7 @@ const (
 	// backlog is more than the fixed windows of RabbitMQ and EMQX, whose rate a pause would limit.
 	backlog  = 100
 	busyTime = time.Second
+	paceTime = 100 * time.Millisecond // over which a link measures the rate of PUBACKs
 )
 
 // gatherReads saves system calls under load. Peers write each packet by itself, and a gateway that keeps up would
@@ -53,13 +54,29 @@ func (l *leg) isBusy() bool {
 
 // limitPause returns how long the broker's packets may collect. The caller holds the session's lock.
 func (k *link) limitPause() time.Duration {
-	switch {
-	case !k.leg.isBusy():
+	if !k.leg.isBusy() {
 		return 0
-	case k.session.share != nil && k.window < backlog: // a shared topic sends only one window of copies for each pause
-		return minGather
 	}
-	return maxGather
+	return k.pace.limitPause(time.Now(), k.progress, k.window)
+}
+
+// pace keeps pauses from limiting the copies of a shared topic. A link sends at most one window for each pause, and
+// brokers have small ones. So a pause ends before the broker, at its recent rate, has worked through the window.
+type pace struct {
+	since   time.Time
+	pubacks uint64 // until then
+	excess  int    // how often maxGather must be halved
+}
+
+func (p *pace) limitPause(now time.Time, pubacks uint64, window int) time.Duration {
+	if passed := now.Sub(p.since); passed >= paceTime {
+		room := min(passed, busyTime) * time.Duration(window) * 3 / 4 / time.Duration(max(1, pubacks-p.pubacks))
+		*p = pace{since: now, pubacks: pubacks}
+		for maxGather>>p.excess > room {
+			p.excess++
+		}
+	}
+	return (maxGather >> p.excess).Truncate(minGather)
 }
 
 // limitPause lets the application's packets collect if it owes PUBACKs to busy legs, and to no others. The caller holds s.mu.

@@ -55,6 +55,7 @@ type link struct {
 	caughtUp         bool            // what the broker had queued has arrived
 	progress         uint64          // counts PUBACKs and pauses
 	probe            queueProbe
+	pace             pace
 	overlaps         tally
 	checked, stalled time.Time // see hasStalled
 	leaving          bool      // it takes no more publishes, because the session is about to move to another node

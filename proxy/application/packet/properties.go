@@ -63,7 +63,9 @@ func (p *Publish) HasSubscriptionID(id uint32) bool {
 
 // AddUserProperty appends a User Property (§3.3.2.3.7) to a copy of the properties.
 func (p *Publish) AddUserProperty(name, value string) {
-	p.Properties = wire.AppendField(wire.AppendField(append(slices.Clip(p.Properties), propUser), name), value)
+	const framing = 5 // the identifier and two lengths
+	grown := slices.Grow(slices.Clip(p.Properties), framing+len(name)+len(value))
+	p.Properties = wire.AppendField(wire.AppendField(append(grown, propUser), name), value)
 }
 
 // CutUserProperty removes the last User Property with this name from a copy of the properties, and returns its value.

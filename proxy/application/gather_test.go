@@ -1,0 +1,22 @@
+package application
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+func TestPauseEndsBeforeTheWindowIsEmpty(t *testing.T) {
+	for _, c := range []struct {
+		perSecond uint64
+		window    int
+		want      time.Duration
+	}{
+		{0, 20, maxGather}, {6000, 20, 2 * time.Millisecond}, {10_000, 20, time.Millisecond},
+		{20_000, 20, 0}, {20_000, 1000, maxGather}, {1000, 1, 0},
+	} {
+		p := pace{since: time.Now()}
+		got := p.limitPause(p.since.Add(time.Second), c.perSecond, c.window)
+		wantEqual(t, fmt.Sprint("pause at ", c.perSecond, " a second with a window of ", c.window), got, c.want)
+	}
+}
