@@ -25,7 +25,8 @@ type ShareMember struct {
 	Leg Leg `cbor:"1,keyasint"`
 	// Filled says that the broker has had the retained values of the others, and has missed none since.
 	Filled bool `cbor:"2,keyasint,omitempty"`
-	// Outdated says that the values of the others replace its own, because it is new or has missed some.
+	// Outdated says that the values of the others replace its own, because it is new or has missed some. Together with Filled,
+	// it says that the broker has kept values which the others may have deleted.
 	Outdated bool   `cbor:"3,keyasint,omitempty"`
 	Missed   uint64 `cbor:"4,keyasint,omitempty"` // messages of other members that it did not get
 	Dropped  uint64 `cbor:"5,keyasint,omitempty"` // its own messages that it dropped before a gateway fetched them

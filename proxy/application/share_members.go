@@ -37,6 +37,7 @@ type member struct {
 	missedTopics   map[string]bool     // why it is Outdated; nil if that is not known
 	setbacks       int                 // counts the events after which it must be filled again
 	undecided      map[string]bool     // retained topics on which it differs from the others
+	example        string              // the one that its warning names
 	partial        bool                // it counts as filled only because no member was
 	fillProblem    string
 	warning        string
@@ -50,8 +51,9 @@ type member struct {
 
 // ShareStatus describes a shared topic that this gateway carries.
 type ShareStatus struct {
-	Stop    string // why this gateway has stopped it
-	Members []MemberStatus
+	Stop       string // why this gateway has stopped it
+	Credential string // the reference that it uses
+	Members    []MemberStatus
 }
 
 // MemberStatus describes one broker of a shared topic.
@@ -151,6 +153,8 @@ func (k *link) noteDrop(reason, text string) {
 func (m *member) noteMissedValue(topic string) {
 	if !m.Outdated {
 		m.missedTopics = map[string]bool{}
+	} else if m.Filled {
+		m.missedTopics = maps.Clone(m.undecided)
 	}
 	m.Filled, m.Outdated = false, true
 	if m.setbacks++; len(m.missedTopics) >= maxMissedTopics {
@@ -217,11 +221,22 @@ func (sh *Share) writeMembers(ctx context.Context) bool {
 	return true
 }
 
+// describeUndecided names a topic, so that the operator can publish or delete its value.
+func (m *member) describeUndecided() string {
+	if !m.undecided[m.example] {
+		for m.example = range m.undecided {
+			break
+		}
+	}
+	const text = "%d retained values differ from those of the others until they are published or deleted again, such as %.128q"
+	return fmt.Sprintf(text, len(m.undecided), m.example)
+}
+
 // Status describes the members, in the order of the tables.
 func (sh *Share) Status() ShareStatus {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	status := ShareStatus{Stop: sh.stopReason}
+	status := ShareStatus{Stop: sh.stopReason, Credential: sh.topic.Credential}
 	for _, described := range sh.describeLegs() {
 		out := MemberStatus{Name: described.Name, Connected: described.Connected, Problem: described.Problem}
 		l := sh.findLeg(described.Leg)
@@ -242,7 +257,7 @@ func (sh *Share) Status() ShareStatus {
 		case !m.Filled && !m.onlyReceives:
 			out.Warning = "it is getting the retained values of the others"
 		case len(m.undecided) > 0:
-			out.Warning = fmt.Sprintf("%d retained values differ from those of the others until they are published again", len(m.undecided))
+			out.Warning = m.describeUndecided()
 		case k.version != mqtt.V5:
 			out.Warning = "it only receives, because it lacks MQTT 5; messages that are published there do not cross"
 		}

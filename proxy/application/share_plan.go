@@ -31,6 +31,7 @@ type lastWrite struct {
 type fillPlan struct {
 	toMember, toOthers []packet.Publish
 	undecided          []string // topics that stay different, because nothing shows which side is newer
+	hasLeftovers       bool     // the member has values that the others may have deleted
 }
 
 // noteValue remembers what a fill must know of a live retained message. The caller holds the session's lock.
@@ -39,7 +40,10 @@ func (sh *Share) noteValue(p *packet.Publish) {
 		sh.touched[string(p.Topic)] = true
 	}
 	for _, m := range sh.members {
-		delete(m.undecided, string(p.Topic))
+		if m.undecided[string(p.Topic)] {
+			delete(m.undecided, string(p.Topic))
+			m.Outdated = m.Outdated && (!m.Filled || len(m.undecided) > 0)
+		}
 	}
 	if sh.written == nil || len(sh.written) >= maxMissedTopics {
 		sh.written = map[string]lastWrite{}
@@ -56,7 +60,7 @@ func (m *member) planFill(own, others values, partial bool, written map[string]l
 		return seen && !last.deletes
 	}
 	isOld := func(topic string) bool {
-		return m.onlyReceives || m.Outdated && (m.missedTopics == nil || m.missedTopics[topic]) ||
+		return m.onlyReceives || m.Outdated && !m.Filled && (m.missedTopics == nil || m.missedTopics[topic]) ||
 			written[topic].queued && !m.emptied
 	}
 	for _, topic := range slices.Sorted(maps.Keys(others)) {
@@ -80,8 +84,8 @@ func (m *member) planFill(own, others values, partial bool, written map[string]l
 		case written[topic].deletes && (isOld(topic) || !own[topic].copied.IsZero()):
 			plan.toMember = append(plan.toMember, packet.Publish{Topic: []byte(topic), Retain: true})
 		case m.onlyReceives:
-		case isOld(topic) && !m.fresh, m.Filled && !partial && !own[topic].copied.IsZero() && !isWritten(topic):
-			plan.undecided = append(plan.undecided, topic)
+		case isOld(topic) && !m.fresh, m.Filled && !partial && (m.Outdated || !own[topic].copied.IsZero()) && !isWritten(topic):
+			plan.undecided, plan.hasLeftovers = append(plan.undecided, topic), true
 		default:
 			plan.toOthers = append(plan.toOthers, own[topic].Publish)
 		}

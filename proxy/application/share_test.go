@@ -175,6 +175,19 @@ func TestApplicationPublishesAtOneMember(t *testing.T) {
 	})
 }
 
+func TestLeftoversAreNoSourceOfValues(t *testing.T) {
+	runShare(t, "groups/#", func(t *testing.T, _ *world, sh *Share, _ *broker) {
+		sh.mu.Lock()
+		defer sh.mu.Unlock()
+		oldest := sh.chooseSource()
+		sh.members[oldest].Outdated, sh.members[oldest].undecided = true, map[string]bool{"groups/gone": true}
+		wantEqual(t, "it is the source", sh.chooseSource() == oldest, false)
+		wantText(t, sh.members[oldest].describeUndecided(), `"groups/gone"`)
+		sh.noteValue(&packet.Publish{Topic: []byte("groups/gone")})
+		wantEqual(t, "it is the source after the deletion", sh.chooseSource() == oldest, true)
+	})
+}
+
 func TestPlanFill(t *testing.T) {
 	const none, written, copied, copiedLater = 0, 1, 2, 3
 	build := func(kind int, payload string) values {
@@ -188,6 +201,7 @@ func TestPlanFill(t *testing.T) {
 		return values{"t": v}
 	}
 	outdated, filled := fsm.ShareMember{Outdated: true}, member{ShareMember: fsm.ShareMember{Filled: true}}
+	leftover := member{ShareMember: fsm.ShareMember{Filled: true, Outdated: true}}
 	missed := func(topic string) member {
 		return member{ShareMember: outdated, missedTopics: map[string]bool{topic: true}}
 	}
@@ -213,6 +227,8 @@ func TestPlanFill(t *testing.T) {
 		{"missed another", missed("u"), written, none, lastWrite{}, "gives own"},
 		{"missed deletion", missed("t"), written, none, lastWrite{deletes: true}, "gets "},
 		{"no proof of a deletion", member{ShareMember: outdated}, copied, none, lastWrite{}, "undecided"},
+		{"left over at the last gateway", leftover, written, none, lastWrite{}, "undecided"},
+		{"written beside a leftover", leftover, written, copied, lastWrite{}, "gives own"},
 		{"perhaps deleted here", filled, none, copied, lastWrite{}, "undecided"},
 		{"perhaps deleted there", filled, copied, none, lastWrite{}, "undecided"},
 		{"lost in a crash", filled, none, copied, lastWrite{queued: true}, "gets other"},

@@ -58,7 +58,7 @@ func (sh *Share) isReady(l *leg) bool {
 func (sh *Share) chooseSource() *leg {
 	legs := slices.DeleteFunc(slices.Clone(sh.legs), func(l *leg) bool { return l.retired })
 	slices.SortFunc(legs, func(a, b *leg) int { return compareAge(a.place, b.place) })
-	isFilled := func(l *leg) bool { return sh.members[l].Filled }
+	isFilled := func(l *leg) bool { return sh.members[l].Filled && !sh.members[l].Outdated }
 	anyFilled := slices.ContainsFunc(legs, func(l *leg) bool { return isFilled(l) && !sh.members[l].onlyReceives })
 	for _, suits := range []func(*leg) bool{
 		func(l *leg) bool { return isFilled(l) && !sh.members[l].doubted && !sh.members[l].onlyReceives },
@@ -114,6 +114,7 @@ func (sh *Share) tryFill(l, source *leg) bool {
 			m.undecided[topic] = true
 		}
 	}
+	m.Outdated = plan.hasLeftovers && len(m.undecided) > 0 // or the next gateway could copy them from here
 	if sent := len(plan.toMember) + len(plan.toOthers); sent+len(plan.undecided) > 0 {
 		sh.log.Info("retained values of shared topic copied", "broker", l.name, "values", sent, "different", len(plan.undecided))
 	}

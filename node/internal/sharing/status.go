@@ -41,7 +41,7 @@ func (c *Carrier) answerStatus(_ context.Context, id uint64) (client.SharedTopic
 }
 
 func describeShare(status application.ShareStatus) client.SharedTopic {
-	out := client.SharedTopic{State: stateRunning, Members: []client.SharedTopicMember{}}
+	out := client.SharedTopic{State: stateRunning, Credential: status.Credential, Members: []client.SharedTopicMember{}}
 	for _, m := range status.Members {
 		described := describeMember(m.Name, m.ShareMember)
 		described.Connected, described.Received, described.Sent = m.Connected, m.Received, m.Sent
@@ -97,7 +97,7 @@ func (c *Carrier) describeTopic(
 			g, _ := t.Gateway(id)
 			out, missing = reply, nil
 			out.Gateway = g.Name
-			if !isSameMembers(t, topic, reply.Members) { // the gateway has yet to follow the tables
+			if !isSameMembers(t, topic, reply.Members) || reply.Credential != topic.Credential { // it has yet to follow the tables
 				out.State, out.Problem = "", ""
 			}
 			break
