@@ -30,6 +30,8 @@ func (c *PutSharedTopic) Validate() error {
 		return invalid("filter", "must be 1 to %d bytes of printable UTF-8", MaxSharedFilterBytes)
 	case !hasValidWildcards(c.Filter):
 		return invalid("filter", "+ must be a whole level, and # the whole last level")
+	case strings.Contains(c.Filter, "{key}"):
+		return invalid("filter", "must be a plain topic filter; write + for the level with {key}")
 	case first == "$share" || first == "$queue":
 		return invalid("filter", "must not be a shared subscription; give the filter without $share/GROUP/ or $queue/")
 	case strings.HasPrefix(first, "$SYS"):

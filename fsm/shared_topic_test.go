@@ -60,7 +60,7 @@ func TestSharedTopicCommandsAreValidated(t *testing.T) {
 		&NoteSharedTopic{Stop: long}, &NoteSharedTopic{Members: []ShareMember{{Loss: long}}},
 		&NoteSharedTopic{Members: make([]ShareMember, 2)},
 	}
-	for _, filter := range []string{"", "a#", "#/a", "#/#", "a/+b", "a\x00", "\xff", long, "$share/g/a", "$queue/a", "$SYS/#", "turnout/#"} {
+	for _, filter := range []string{"", "a#", "#/a", "#/#", "a/+b", "a\x00", "\xff", long, "$share/g/a", "$queue/a", "$SYS/#", "turnout/#", "d/{key}"} {
 		bad = append(bad, shareTopic(filter))
 	}
 	for _, c := range bad {

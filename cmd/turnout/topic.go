@@ -44,6 +44,9 @@ If the filter is shared already, settings without a flag stay as they are, and a
 		"`REFERENCE` to user:password for the brokers, such as file:PATH; empty: that of each cluster's channel")
 	w := addChangeFlags(c, "also share it although a broker refuses the login or the filter")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
+		if args[0] == "" {
+			return usageError("the filter is empty")
+		}
 		spec := client.SharedTopicSpec{Clusters: *clusters}
 		if c.Flags().Changed("clusters") && len(*clusters) == 0 {
 			return usageError("--clusters needs names, or '*' for all")

@@ -28,6 +28,7 @@ var (
 	groupTopicsUnknown   = kind{"group_topics_unknown", client.SeverityUnknown}
 	sharingEnds          = kind{"sharing_ends", client.SeverityLoss}
 	sharingLeft          = kind{"sharing_left", client.SeverityUnknown}
+	sharingDevices       = kind{"sharing_devices", client.SeverityWarning}
 	sharingEverything    = kind{"sharing_everything", client.SeverityWarning}
 	tenantsJoined        = kind{"tenants_joined", client.SeverityWarning}
 	devicesRefused       = kind{"devices_refused", client.SeverityLoss}

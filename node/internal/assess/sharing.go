@@ -99,6 +99,14 @@ func (t *Tally) reportJoined(s *fsm.SharedTopic) {
 			remedy: "share only the topics that devices on different brokers need",
 		}, groupClusters(joined))
 	}
+	// A filter such as devices/+/inbox says that messages are for one device. One such as devices/# suggests more.
+	if before.SharedTopic(s.Filter) == nil && strings.HasSuffix(s.Filter, "#") && mayNameDevice(after, s.Filter) {
+		t.report.add(wording{
+			kind: sharingDevices, before: fmt.Sprintf("%.64q includes device topics, so in", s.Filter), noun: "cluster",
+			after:  "their messages cross only to the broker of that device, and other devices may miss them",
+			remedy: `if devices hear each other's topics, leave those out of "turnout settings set --device-topics"`,
+		}, groupClusters(joined))
+	}
 	known := listTenantRules(before, earlier)
 	for _, r := range listTenantRules(after, joined) {
 		if grows || !slices.ContainsFunc(known, func(k fsm.Rule) bool { return k.Cluster == r.Cluster && k.Node == r.Node }) {

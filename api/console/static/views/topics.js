@@ -50,7 +50,7 @@ export async function open(page) {
   function showTopic(topic) {
     return section(topic.filter,
       facts([
-        ['State', status(shapes[topic.state] || 'off', topic.state)], ['Problem', topic.problem && sentence(topic.problem)],
+        ['State', status(shapes[topic.state] || 'off', topic.state)], ['Problem', topic.problem],
         ['Clusters', topic.clusters.includes('*') ? 'all' : topic.clusters.join(', ')],
         ['Credential', topic.credential || 'that of each cluster’s channel'], ['Gateway', topic.gateway],
       ]),
