@@ -46,10 +46,15 @@ func (l *leg) setAside(topic uint64, p *packet.Publish, ahead []fsm.Leg) bool {
 	if len(p.Payload) == 0 || a.bytes+measureAside(p) > maxAsideBytes || !slices.ContainsFunc(ahead, isLeg) {
 		return false
 	}
+	s.addAside(topic, asideValue{*p, l.place, ahead, time.Now()})
+	return true
+}
+
+func (s *session) addAside(topic uint64, kept asideValue) {
+	a := &s.values.aside
 	if a.byTopic == nil {
 		a.byTopic = map[uint64][]asideValue{}
 	}
-	kept := asideValue{*p, l.place, ahead, time.Now()}
 	kept.QoS, kept.ID, kept.Dup = 0, 0, false
 	cutMark(&kept.Publish)
 	a.byTopic[topic], a.bytes = append(a.byTopic[topic], kept), a.bytes+measureAside(&kept.Publish)
@@ -57,7 +62,6 @@ func (l *leg) setAside(topic uint64, p *packet.Publish, ahead []fsm.Leg) bool {
 		a.watching = true
 		s.running.Go(s.watchAside)
 	}
-	return true
 }
 
 // settleAside makes way for a message of a leg. The values that it does not replace go before it.
@@ -113,7 +117,7 @@ func (s *session) releaseAside() {
 		slices.SortStableFunc(list, func(a, b asideValue) int { return cmp.Compare(len(a.ahead), len(b.ahead)) })
 		var last asideValue
 		for _, kept := range v.aside.take(topic) {
-			isCopy := kept.place != last.place && bytes.Equal(kept.Payload, last.Payload)
+			isCopy := last.Topic != nil && kept.place != last.place && bytes.Equal(kept.Payload, last.Payload)
 			if !isCopy && !slices.Contains(kept.ahead, last.place) {
 				s.writeAside(&kept)
 				last = kept

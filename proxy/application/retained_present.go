@@ -26,11 +26,12 @@ const (
 
 // presentValues is what a session needs to give an application the present value of a topic. The zero value is ready.
 type presentValues struct {
-	seed     maphash.Seed
-	sources  [2]map[uint64]source // by the hash of the topic; the newer generation first
-	lookups  map[*leg]*lookups
-	listings map[*leg]*listing
-	aside    asideValues
+	seed      maphash.Seed
+	sources   [2]map[uint64]source // by the hash of the topic; the newer generation first
+	lookups   map[*leg]*lookups
+	listings  map[*leg]*listing
+	aside     asideValues
+	delivered deliveredValues
 }
 
 // source is where the application's last message on a topic came from.
@@ -226,21 +227,27 @@ func (l *leg) isSuperseded(p *packet.Publish) bool {
 	if !isSystem && !slices.Contains(at.legs, l.place) && !(stored && len(at.legs) > 0 && l.hasUncopiedValues(p.Topic)) {
 		ahead = at.legs
 	}
-	proven := slices.Contains(ahead, last.place)
+	proven, present := slices.Contains(ahead, last.place), v.delivered.findFrom(topic, ahead)
 	isWill := len(ahead) > 0 && at.will.Covers(p.Topic, p.Payload)
 	switch {
 	case proven && (isSystem || isWill):
 		return true
 	case stored && l.isUnsolicited() && (proven || isWill && s.resumed): // it has the value from an earlier subscription
 		return true
-	case stored && proven && last.stored:
+	case stored && proven && (last.stored || present != nil):
 		return true
 	case stored && len(ahead) > 0 && l.setAside(topic, p, ahead):
 		return true
+	case p.Retain && present != nil && l.mayBeQueued(*p) && !l.hasUncopiedValues(p.Topic):
+		s.repeatAfter(topic, p, present)
+		return false
 	case proven && at.will != 0 && l.isBehind(): // the will may follow in the same queue, so the proof stays
 		return false
 	}
 	l.noteDelivery(topic, last, stored)
+	if p.Retain {
+		l.rememberValue(topic, p)
+	}
 	return false
 }
 
