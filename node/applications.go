@@ -33,7 +33,7 @@ func (n *Node) buildApplications(o Options, mux rpc.Mux) (err error) {
 		Tables: n.tables, Peer: n.peer, ListLocal: n.listApplications, DisconnectLocal: n.listeners.Disconnect,
 		ListReordered: n.listeners.ListReordered, TakeUnsubscribed: n.listeners.TakeUnsubscribed,
 		ListFilters: n.listeners.ListFilters, ListFailures: n.listFailures, ForgetFailures: n.listeners.ForgetFailures,
-		DialChannel: n.commander.DialChannel, IsConnectedAt: n.isConnectedAt,
+		DialChannel: n.commander.DialChannel, IsConnectedAt: n.isConnectedAt, ListEarlyValues: n.listEarlyValues,
 		Devices: connectedDevices{n.gateway}, ListOccupied: n.fleet.ListOccupied,
 	}
 	maps.Copy(mux, n.applications.Calls())
@@ -122,8 +122,15 @@ func (n *Node) listFailures() (list []applications.Failure) {
 	for _, f := range n.listeners.ListFailures() {
 		list = append(list, applications.Failure{
 			Application: f.Key, Reason: f.Reason, Dropped: f.Dropped, Count: f.Count, LastMillis: f.Last.UnixMilli(),
-			Detail: f.Detail, Remedy: f.Remedy,
+			Detail: f.Detail, Remedy: f.Remedy, Flagged: f.Flagged,
 		})
+	}
+	return list
+}
+
+func (n *Node) listEarlyValues() (list []applications.EarlyValue) {
+	for _, v := range n.listeners.ListEarlyValues() {
+		list = append(list, applications.EarlyValue(v))
 	}
 	return list
 }

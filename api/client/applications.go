@@ -40,8 +40,8 @@ type Application struct {
 // ApplicationFailure counts the messages and filters of an application that did not get through for one reason, at all
 // gateways and over all its connections.
 type ApplicationFailure struct {
-	Outcome string    `json:"outcome" enum:"refused,dropped" doc:"dropped: the message was acknowledged or taken, and will never arrive"`
-	Reason  string    `json:"reason" doc:"As in turnout_application_refusals_total"`
+	Outcome string    `json:"outcome" enum:"refused,dropped,flagged" doc:"dropped: the message was acknowledged or taken, and will never arrive. flagged: brokers took it, and it may miss a receiver"`
+	Reason  string    `json:"reason" doc:"As in turnout_application_refusals_total, or the reason of a flag"`
 	Count   uint64    `json:"count"`
 	Last    time.Time `json:"last"`
 	Detail  string    `json:"detail" doc:"Topic or filter of the last one, and the cause"`

@@ -23,6 +23,7 @@ func (a *app) applicationList() *cobra.Command {
 		Long: `List the applications that are connected or have a persistent session.
 
 An application also stays in the list for an hour after a gateway has refused or dropped one of its messages or filters.
+The same goes for a flagged message, which brokers took but which may miss a receiver.
 Notes below the list name the settings that would accept them. "turnout refusal list" has those that could not connect.`,
 	}
 	return a.readCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {

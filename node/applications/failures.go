@@ -17,7 +17,7 @@ const failureAlarmTime = 10 * time.Minute
 
 var failuresCall = rpc.Method[rpc.None, []Failure]{Name: "applications-failures"}
 
-// Failure counts the messages and filters of one application that one gateway refused or dropped for one reason.
+// Failure counts the messages and filters of one application that one gateway refused, dropped or flagged for one reason.
 type Failure struct {
 	Application fsm.ApplicationID `cbor:"1,keyasint"`
 	Reason      string            `cbor:"2,keyasint"`
@@ -26,6 +26,7 @@ type Failure struct {
 	LastMillis  int64             `cbor:"5,keyasint"` // Unix time
 	Detail      string            `cbor:"6,keyasint"`
 	Remedy      string            `cbor:"7,keyasint,omitempty"`
+	Flagged     bool              `cbor:"8,keyasint,omitempty"` // brokers took the messages, so it raises no alarm
 }
 
 // listLocalFailures returns the failures at this gateway, the latest first.
@@ -86,6 +87,9 @@ func addFailure(list []client.ApplicationFailure, f Failure) []client.Applicatio
 }
 
 func (f *Failure) nameOutcome() string {
+	if f.Flagged {
+		return "flagged"
+	}
 	if f.Dropped {
 		return "dropped"
 	}
@@ -99,7 +103,7 @@ func describeFailures(list []Failure, dropped bool) string {
 	others := map[string]int{}
 	for _, f := range list {
 		switch {
-		case f.Dropped != dropped || time.Since(time.UnixMilli(f.LastMillis)) > failureAlarmTime:
+		case f.Flagged || f.Dropped != dropped || time.Since(time.UnixMilli(f.LastMillis)) > failureAlarmTime:
 		case slices.ContainsFunc(latest, func(named Failure) bool { return named.Reason == f.Reason }):
 			others[f.Reason]++
 		default:

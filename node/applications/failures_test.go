@@ -179,3 +179,25 @@ func TestHubsFitIntoTheReachAlarm(t *testing.T) {
 		t.Errorf("deaf although another hub has their filters: %v", deaf)
 	}
 }
+
+func TestFlagIsListedAndRaisesNoAlarm(t *testing.T) {
+	p, flag := newPair(t), makeFailure("hub", "unrecorded_key", 1, 0)
+	flag.Flagged = true
+	p.remember(1, flag)
+	if got := p.gateways[0].ListApplications(t.Context(), "").Items[0].Failures[0].Outcome; got != "flagged" {
+		t.Errorf("outcome %q", got)
+	}
+	if alarm := describeFailures([]Failure{flag}, false); alarm != "" {
+		t.Errorf("alarm %q", alarm)
+	}
+}
+
+func TestEarlyValuesFitIntoAnAnswer(t *testing.T) {
+	p := newPair(t)
+	p.gateways[1].ListEarlyValues = func() []EarlyValue {
+		return slices.Repeat([]EarlyValue{{"new", slices.Repeat([]fsm.Leg{{Cluster: 1000, Node: 1 << 20}}, 128)}}, 2000)
+	}
+	if n := len(p.gateways[0].GatherEarlyValues(t.Context())["new"]); n < 500 {
+		t.Errorf("got %d values", n)
+	}
+}

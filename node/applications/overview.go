@@ -57,6 +57,8 @@ type Overview struct {
 	// ForgetFailures removes an application from that list. Both may be nil.
 	ListFailures   func() []Failure
 	ForgetFailures func(fsm.ApplicationID)
+	// ListEarlyValues returns those that went through this gateway. It may be nil.
+	ListEarlyValues func() []EarlyValue
 	// ListReordered returns the client IDs of those that lately got messages in an uncertain order. It may be nil.
 	ListReordered func() []string
 
@@ -86,6 +88,7 @@ func (o *Overview) Calls() map[string]peer.Call {
 	unsubscribedCall.Serve(mux, o.answerUnsubscribed)
 	filtersCall.Serve(mux, o.answerFilters)
 	failuresCall.Serve(mux, o.answerFailures)
+	earlyCall.Serve(mux, o.answerEarlyValues)
 	audiencesCall.Serve(mux, o.answerAudiences)
 	if o.Devices != nil {
 		displacedCall.Serve(mux, o.answerDisplaced)

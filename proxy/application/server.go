@@ -24,6 +24,7 @@ type Server struct {
 	metrics  *metrics
 	logRate  *rate.Limiter // of the lines that clients can cause at will
 	mixUps   mixUps
+	early    earlyValues
 	removals removals
 	refused  refusedMessages
 	reserve  atomic.Int64 // bytes that are left of it; see inbox.go

@@ -47,6 +47,7 @@ type Failure struct {
 	Key     fsm.ApplicationID
 	Reason  string // as in the metrics
 	Dropped bool   // the messages were acknowledged or taken, so their senders do not know
+	Flagged bool   // brokers took the messages, and they may still miss a receiver
 	Count   uint64
 	Last    time.Time
 	Detail  string // of the last one
@@ -58,10 +59,11 @@ type failureKey struct {
 	sender  fsm.ApplicationID // with the client identifier of the CONNECT, which may be empty
 	reason  string
 	dropped bool
+	device  fsm.DeviceKey // if set, the entry ends when this key gets a record
 }
 
 func (k failureKey) estimateBytes() int {
-	return failureOverhead + len(k.sender.Listener) + len(k.sender.User) + len(k.sender.ClientID)
+	return failureOverhead + len(k.sender.Listener) + len(k.sender.User) + len(k.sender.ClientID) + len(k.device)
 }
 
 // failureLog remembers failures beyond the connection that had them. Its lock is taken last.
@@ -74,12 +76,19 @@ type failureLog struct {
 func (f *failureLog) add(key failureKey, id fsm.ApplicationID, detail string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if f.entries[key] == nil && f.bytes > maxFailureBytes/2 { // many keys must not evict other failures
+		key.device = ""
+	}
 	e := f.entries[key]
 	if e == nil {
 		for f.bytes += key.estimateBytes(); f.bytes > maxFailureBytes && len(f.entries) > 0; {
 			f.remove(f.findExpendable())
 		}
 		e = &Failure{Reason: key.reason, Dropped: key.dropped, Remedy: remedies[key.reason]}
+		if remedy, flagged := flagRemedies[key.reason]; flagged {
+			e.Flagged, e.Remedy = true, remedy
+		}
+		key.device = fsm.DeviceKey(strings.Clone(string(key.device))) // it is part of a topic, which may be long
 		f.entries[key] = e
 	}
 	e.Key, e.Count, e.Last, e.Detail = id, e.Count+1, time.Now(), cutText(detail, maxDetailBytes)
@@ -89,7 +98,7 @@ func (f *failureLog) add(key failureKey, id fsm.ApplicationID, detail string) {
 // client identifier at each run pushes out only its own entries. The caller holds f.mu.
 func (f *failureLog) findExpendable() failureKey {
 	crowdOf := func(k failureKey) failureKey {
-		k.sender.ClientID = ""
+		k.sender.ClientID, k.device = "", ""
 		return k
 	}
 	crowds := map[failureKey]int{}
@@ -107,13 +116,15 @@ func (f *failureLog) remove(key failureKey) {
 	f.bytes -= key.estimateBytes()
 }
 
-// ListFailures returns what this gateway has refused or dropped in the last hour, in any order.
+// ListFailures returns what this gateway has refused, dropped or flagged in the last hour, in any order. Call it
+// regularly, because it also looks for early values whose device has got a broker.
 func (srv *Server) ListFailures() (list []Failure) {
+	srv.settleEarlyValues()
 	f := &srv.metrics.failures
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for key, e := range f.entries {
-		if time.Since(e.Last) > failureMemory {
+		if time.Since(e.Last) > failureMemory || key.device != "" && srv.isRecorded(key.device) {
 			f.remove(key)
 		} else {
 			list = append(list, *e)
@@ -160,10 +171,17 @@ func (s *session) noteDrop(reason, text string) {
 	s.noteFailure(failureKey{reason: reason, dropped: true}, "message dropped", text)
 }
 
-func (s *session) noteFailure(key failureKey, event, text string) {
-	if key.sender = s.key; len(s.connect.ClientID) == 0 {
-		key.sender.ClientID = ""
+// nameSender returns the sender of a failureKey.
+func (s *session) nameSender() fsm.ApplicationID {
+	sender := s.key
+	if len(s.connect.ClientID) == 0 {
+		sender.ClientID = ""
 	}
+	return sender
+}
+
+func (s *session) noteFailure(key failureKey, event, text string) {
+	key.sender = s.nameSender()
 	s.srv.metrics.failures.add(key, s.key, text)
 	s.srv.metrics.refusals.WithLabelValues(s.listener.Name, key.reason).Inc()
 	if text != s.lastRefusal && s.srv.logRate.Allow() {

@@ -24,6 +24,8 @@ type Options struct {
 	LacksMQTT5 func(context.Context, *fsm.Cluster) bool
 	// PredictRemoval names the brokers at which the removal of an absent application cannot unsubscribe, or returns nil.
 	PredictRemoval func(context.Context, *fsm.Topology, *fsm.Application) *client.Finding
+	// GatherEarlyValues returns the brokers of each retained message that applications published for a key without a record.
+	GatherEarlyValues func(context.Context) map[fsm.DeviceKey][][]fsm.Leg
 }
 
 // maxScans is how many passes over all device records may run at once. Devices need the processors more.
@@ -35,6 +37,7 @@ type Assessor struct {
 	scans        chan struct{}
 	current      atomic.Pointer[routing] // of the live topology, so that single writes compile no rules
 	applications applicationCache
+	early        earlyCache
 }
 
 // New returns an Assessor. It starts nothing.

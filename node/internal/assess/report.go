@@ -22,6 +22,7 @@ var (
 	sessionsUntracked    = kind{"sessions_untracked", client.SeverityWarning}
 	subscriptionsUnknown = kind{"subscriptions_unknown", client.SeverityUnknown}
 	retainedLeft         = kind{"retained_left", client.SeverityLoss}
+	retainedEarly        = kind{"retained_early", client.SeverityWarning}
 	channelFails         = kind{"channel_fails", client.SeverityLoss}
 	channelUntested      = kind{"channel_untested", client.SeverityUnknown}
 	groupTopics          = kind{"group_topics", client.SeverityLoss}

@@ -21,8 +21,8 @@ func (t *Tally) listNewStandbys() (list []*fsm.Cluster) {
 func (t *Tally) reportStandbys(channels map[fsm.ClusterID]fsm.Place) {
 	for _, c := range t.listNewStandbys() {
 		if !c.Spec.CarrySessions {
-			t.report.add(ofDevices(sessionsLeft, fmt.Sprintf("will lose any subscriptions and queued messages each time "+
-				"they go to the standby %s or return", c.Spec.Standby),
+			t.report.add(ofDevices(sessionsLeft, fmt.Sprintf("will lose any subscriptions, queued messages and retained messages "+
+				"each time they go to the standby %s or return", c.Spec.Standby),
 				fmt.Sprintf(`"turnout cluster set %s --carry-sessions" carries them`, c.Name)),
 				group{count: t.assessor.o.Tables.DevicesIn(c.ID)})
 			continue

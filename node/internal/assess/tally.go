@@ -30,6 +30,7 @@ type Tally struct {
 	opened        []fsm.ClusterName      // that the policy or a rule begins to send new devices to
 	held          map[fsm.ClusterID]bool // removed clusters in which the tables themselves know of something to fetch
 	uncertain     group                  // a rule may lead them elsewhere
+	newcomers     []newcomer
 	// single marks the write of one device, which must not wait for slow gateways.
 	single bool
 }
@@ -107,7 +108,9 @@ func (t *Tally) AddChanged(key fsm.DeviceKey, after *fsm.Device) {
 		return after == nil // only a deletion concerns the other tenants of the key
 	})
 	if !recorded && after != nil && after.Cluster != 0 {
-		t.noteArrival(t.after.findDestination(after).Place)
+		to := t.after.findDestination(after).Place
+		t.noteArrival(to)
+		t.newcomers = append(t.newcomers, newcomer{key, to})
 	}
 }
 
@@ -283,6 +286,7 @@ func (t *Tally) Finish(ctx context.Context) *client.Assessment {
 	t.reportObstacles()
 	t.reportPins()
 	t.reportSessions(ctx)
+	t.reportEarlyValues(ctx)
 	t.reportTopics()
 	t.reportLeftSharing()
 	t.reportProtocols(ctx)

@@ -35,7 +35,7 @@ export const failureColumns = [
   { name: 'Why', kind: 'text', cell: f => [h('p', sentence(f.detail)), f.remedy && h('p', { class: 'todo' }, 'Remedy: ' + f.remedy)] },
 ]
 
-export const failuresTitle = 'Refused and dropped'
+export const failuresTitle = 'Refused, dropped and flagged'
 
 /** @param {Page} page */
 export async function open(page) {
@@ -65,7 +65,7 @@ function showLink(a) {
 
 /** @param {Application} a */
 function showFailureCounts(a) {
-  const counts = ['dropped', 'refused'].flatMap(outcome => {
+  const counts = ['dropped', 'refused', 'flagged'].flatMap(outcome => {
     const n = (a.failures || []).reduce((sum, f) => f.outcome === outcome ? sum + f.count : sum, 0)
     return n ? [`${number(n)} ${outcome}`] : []
   })
