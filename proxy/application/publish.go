@@ -216,6 +216,7 @@ func (s *session) sendMessages(key fsm.DeviceKey, messages []*message) {
 	b.start()
 	s.mu.Unlock()
 	b.await()
+	s.flagMessages(key, messages)
 	s.noteRetained(key, messages)
 }
 

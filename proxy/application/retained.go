@@ -95,9 +95,8 @@ func (l *leg) serves(at fsm.Place) bool {
 	return c != nil && c.LegOf(at.Node) == l.place
 }
 
-// noteRetained reports the retained messages that a device's broker has taken, and flags messages that may miss a receiver.
+// noteRetained reports the retained messages that a device's broker has taken.
 func (s *session) noteRetained(key fsm.DeviceKey, messages []*message) {
-	s.flagMessages(key, messages)
 	opts := &s.srv.opts
 	if opts.NoteRetained == nil || key == "" || !slices.ContainsFunc(messages, isRetained) || !opts.Tables.Topology().CarriesSessions() {
 		return

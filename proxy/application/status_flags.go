@@ -31,7 +31,7 @@ var flagRemedies = map[string]string{
 
 // flagMessages looks at the application's messages for a key after an attempt. They have one route. It may take s.mu.
 func (s *session) flagMessages(key fsm.DeviceKey, messages []*message) {
-	if key == "" || key == bridgeLane || s.share != nil || messages[0].share != nil {
+	if key == "" || key == bridgeLane || messages[0].share != nil {
 		return
 	}
 	opts := &s.srv.opts
