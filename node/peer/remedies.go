@@ -43,7 +43,7 @@ var remedies = map[string]string{
 	AlarmApplicationDropped: "Apply the remedy that the alarm names, then send the messages again; turnout application list has all drops.",
 
 	AlarmShareMember:  "Repair the broker or its access rules; turnout topic show has the cause for each member.",
-	AlarmShareLoss:    "Send the lost messages again, except retained values; turnout topic show counts them and names the cause.",
+	AlarmShareLoss:    "Send the lost messages again, except retained values of groups; turnout topic show counts them and names the cause.",
 	AlarmShareStopped: "Remove the topic from your bridge between the brokers, then run turnout topic share again.",
 
 	AlarmRegistry: "Check that the registry runs, and that this gateway has registry.secret_file and may reach its address.",

@@ -15,6 +15,8 @@ import (
 const (
 	// usualQueue is how many messages Mosquitto and EMQX queue for a session by default.
 	usualQueue = 1000
+	// emqxWindow is how many messages EMQX sends without a PUBACK by default.
+	emqxWindow = 32
 	// maxMissedTopics bounds the retained topics that a gateway remembers for an absent member.
 	maxMissedTopics = 100_000
 	maxNoteBytes    = 500 // of a text in the tables
@@ -39,6 +41,8 @@ type member struct {
 	undecided      map[string]bool     // retained topics on which it differs from the others
 	example        string              // the one that its warning names
 	partial        bool                // it counts as filled only because no member was
+	guessed        bool                // it was filled from an empty listing, which proves nothing
+	listsSlowly    bool                // its first value has come late
 	fillProblem    string
 	warning        string
 
@@ -46,7 +50,8 @@ type member struct {
 	moved    time.Time
 	lastID   uint16 // of its last message
 	inRow    int    // messages with consecutive identifiers
-	queued   int    // messages until its link first had no queue
+	queued   int    // messages since its link last had no queue
+	proofs   uint64 // of its link, when queued began to count
 }
 
 // ShareStatus describes a shared topic that this gateway carries.
@@ -85,7 +90,7 @@ func (sh *Share) noteLink(k *link) {
 	if m == nil {
 		return
 	}
-	m.late, m.progress, m.moved, m.inRow, m.queued = false, 0, time.Now(), 0, 0
+	m.late, m.progress, m.moved, m.inRow, m.queued, m.proofs = false, 0, time.Now(), 0, 0, 0
 	// A broker queues nothing with QoS 0, and after a crash it returns with the session and the values of its last save.
 	m.doubted, m.partial, m.onlyReceives = true, false, k.version != mqtt.V5
 	if m.setbacks++; m.joined && !k.sessionPresent {
@@ -114,21 +119,26 @@ func (sh *Share) watchQueue(k *link, id uint16) {
 	default:
 		m.inRow = 0
 	}
-	if k.probe.proofs == 0 && k.sessionPresent {
+	if sh.judgeQueue(m, k); k.probe.proofsDue > 0 {
 		m.queued++
 	}
 }
 
-// judgeQueue reports the queue that a member had kept for the gateway, if it was as long as the usual limit.
-func (sh *Share) judgeQueue(m *member) {
-	switch {
-	case m.queued > usualQueue*11/10:
-		m.warning = fmt.Sprintf("had %d messages queued at %s; it has dropped any beyond its queue limit",
-			m.queued, time.Now().UTC().Format(time.RFC3339))
-	case m.queued >= usualQueue:
-		sh.noteLoss(m, fmt.Sprintf("had %d messages queued, which is the usual limit, so it has probably dropped more", m.queued))
+// judgeQueue reports a queue that a member has had for the gateway, once it has ended, if it was as long as the usual limit.
+func (sh *Share) judgeQueue(m *member, k *link) {
+	if m.proofs == k.probe.proofs {
+		return
 	}
-	m.queued = 0
+	resumed := m.proofs == 0 && k.sessionPresent
+	switch {
+	case m.queued < usualQueue, !resumed && k.probe.window >= backlog: // in a wide window, a burst needs no queue
+	case m.queued <= usualQueue*11/10 && (resumed || k.probe.window == emqxWindow):
+		sh.noteLoss(m, fmt.Sprintf("had %d messages queued, which is the usual limit, so it has probably dropped more", m.queued))
+	default:
+		m.warning = fmt.Sprintf("had up to %d messages queued at %s; it has dropped any beyond its queue limit",
+			m.queued, time.Now().UTC().Format(time.RFC3339))
+	}
+	m.queued, m.proofs = 0, k.probe.proofs
 }
 
 func (sh *Share) noteLoss(m *member, text string) {
@@ -172,8 +182,8 @@ func (sh *Share) watchMembers() {
 		if k := l.link; k != nil && (k.progress != m.progress || len(k.inFlight)+k.waiting.len() == 0) {
 			m.progress, m.moved = k.progress, time.Now()
 		}
-		if l.link != nil && l.link.probe.proofs > 0 {
-			sh.judgeQueue(m)
+		if l.link != nil {
+			sh.judgeQueue(m, l.link)
 		}
 		m.late = time.Since(m.moved) > sh.srv.timers.check
 		m.joined = m.joined || l.link != nil && l.subscribed

@@ -1,12 +1,9 @@
 package application
 
 import (
-	"bufio"
-	"context"
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"time"
 
@@ -19,7 +16,6 @@ import (
 // values and those of a member that has them all, and sends the difference through the lanes.
 
 const (
-	maxListedBytes = 128 << 20 // of one member's values
 	// fillRate is in values per second. Beyond 1,000, EMQX acknowledges a retained message and does not store it.
 	fillRate  = 800
 	fillRetry = 10 * time.Second
@@ -97,9 +93,14 @@ func (sh *Share) tryFill(l, source *leg) bool {
 	if m.setbacks+from.setbacks != setbacks {
 		return false
 	}
+	guessed := len(others) == 0 && (m.guessed || !m.Filled)
 	for topic := range sh.touched {
 		delete(own, topic)
 		delete(others, topic)
+	}
+	if m.Filled && len(own) == 0 && len(others) >= usualQueue/2 && !m.listsSlowly { // that is unlikely, so look again
+		m.listsSlowly = true
+		return false
 	}
 	plan := m.planFill(own, others, from.partial, sh.written)
 	sh.sendValues(plan.toMember, source, func(to *leg) bool { return to == l })
@@ -108,7 +109,7 @@ func (sh *Share) tryFill(l, source *leg) bool {
 		return false
 	}
 	m.noteFilled()
-	m.undecided = map[string]bool{}
+	m.undecided, m.guessed = map[string]bool{}, guessed
 	for _, topic := range plan.undecided {
 		if !sh.touched[topic] {
 			m.undecided[topic] = true
@@ -137,12 +138,16 @@ func (sh *Share) listBoth(a, b *leg) (ofA, ofB values, err error) {
 
 func (sh *Share) listMember(l *leg) (values, error) {
 	k, c := l.link, sh.srv.opts.Tables.Topology().ClusterByID(l.place.Cluster)
-	if k == nil || c == nil {
+	m, patience := sh.members[l], listingPause
+	if k == nil || c == nil || m == nil {
 		return nil, errNotNow
+	}
+	if m.listsSlowly && !m.emptied {
+		patience = sh.srv.timers.stall
 	}
 	sh.mu.Unlock()
 	defer sh.mu.Lock()
-	found, err := sh.listValues(c, k.node, k.version)
+	found, err := sh.listValues(c, k, patience, func() { sh.doubtFills(m) })
 	if err != nil {
 		return nil, fmt.Errorf("list %s: %w", l.name, err)
 	}
@@ -152,6 +157,17 @@ func (sh *Share) listMember(l *leg) (values, error) {
 		return isDevice || isGatewayTopic(p.Topic)
 	})
 	return found, nil
+}
+
+// doubtFills repeats the fills that took a member for empty, because its values have come late. It takes the session's lock.
+func (sh *Share) doubtFills(slow *member) {
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	slow.listsSlowly, slow.guessed = true, false
+	slow.setbacks++
+	for _, m := range sh.members {
+		m.doubted, m.Filled = true, m.Filled && !m.guessed
+	}
 }
 
 // sendValues leaves out the topics that have had a live message since the listing began.
@@ -177,96 +193,5 @@ func (sh *Share) sendValues(list []packet.Publish, from *leg, isTarget func(*leg
 			}
 		}
 		sh.review(c)
-	}
-}
-
-// listValues reads the retained messages of a broker on a connection of its own. There only stored values have the retain
-// flag. It asks for QoS 0, because a broker's queue for QoS 1 drops all but the first thousand.
-func (sh *Share) listValues(c *fsm.Cluster, n fsm.Node, v mqtt.Version) (values, error) {
-	ctx, cancel := context.WithTimeout(sh.ctx, 10*time.Minute)
-	defer cancel()
-	conn, login, err := sh.opts.Dial(ctx, c, n, sh.topic.Credential)
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	login.Version, login.CleanStart, login.ClientID = v, true, []byte(sh.key.ClientID[:22]+"l")
-	in := bufio.NewReaderSize(conn, bufferBytes)
-	_ = conn.SetDeadline(time.Now().Add(sh.srv.timers.hold))
-	if _, err = conn.Write(mqtt.AppendConnect(nil, login)); err == nil {
-		_, err = readConnack(in, v)
-	}
-	if err != nil {
-		return nil, err
-	}
-	request := packet.Request{Type: mqtt.SUBSCRIBE, ID: 1, Filters: []packet.Filter{{Text: sh.topic.Filter}}}
-	out, listing := request.Append(nil, v), valueListing{found: values{}, version: v}
-	// MQTT does not mark the last value. Silence alone proves nothing, because the broker may be frozen. So the listing ends
-	// when the broker answers a ping after a pause, and has sent no value since the ping before.
-	for before := -1; ; out = nil {
-		_ = conn.SetDeadline(time.Now().Add(sh.srv.timers.stall))
-		if _, err = conn.Write(mqtt.AppendPing(out)); err == nil {
-			err = listing.readUntilPing(in)
-		}
-		if errors.Is(err, os.ErrDeadlineExceeded) {
-			return nil, errors.New("the broker does not answer")
-		}
-		if err != nil {
-			return nil, err
-		}
-		if listing.count == before && listing.granted {
-			_, _ = conn.Write(mqtt.ClientDisconnect(v))
-			return listing.found, nil
-		}
-		wait := listingPause
-		if before = listing.count; before >= usualQueue/2 { // EMQX sends 1,000 each second
-			wait = 5 * listingPause
-		}
-		if !pause(ctx, wait) {
-			return nil, ctx.Err()
-		}
-	}
-}
-
-// valueListing collects the answer to a SUBSCRIBE.
-type valueListing struct {
-	version      mqtt.Version
-	found        values
-	count, bytes int
-	granted      bool
-}
-
-func (l *valueListing) readUntilPing(in *bufio.Reader) error {
-	for {
-		h, err := packet.ReadHeader(in)
-		if err != nil {
-			return err
-		}
-		if l.bytes+h.Length > maxListedBytes {
-			return fmt.Errorf("its retained values exceed %d MiB", maxListedBytes>>20)
-		}
-		body, err := packet.ReadBody(in, h)
-		if err != nil {
-			return err
-		}
-		switch h.Type() {
-		case mqtt.PINGRESP:
-			return nil
-		case mqtt.SUBACK:
-			ack, err := packet.ParseAck(h, body, l.version)
-			if l.granted = true; err != nil || ack.Code() >= mqtt.CodeUnspecifiedError {
-				return errors.New("the broker refuses the filter")
-			}
-		case mqtt.PUBLISH:
-			p, err := packet.ParsePublish(h, body, l.version)
-			if err != nil {
-				return err
-			}
-			if copied, _ := cutMark(&p); p.Retain && len(p.Payload) > 0 {
-				l.found[string(p.Topic)] = storedValue{p, copied.sent}
-				l.count, l.bytes = l.count+1, l.bytes+h.Length+messageOverhead
-			}
-		}
 	}
 }

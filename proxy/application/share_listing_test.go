@@ -1,0 +1,50 @@
+package application
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/proxy/application/packet"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+)
+
+func TestSlowListingFillsTheOtherMembers(t *testing.T) {
+	runShare(t, "groups/#", func(t *testing.T, w *world, _ *Share, north *broker) {
+		list := func(name string, silence time.Duration) {
+			value := packet.Publish{Topic: []byte("groups/" + name), Payload: []byte(name), Retain: true}
+			go w.east.link().Write(value.Append(nil, mqtt.V5)) // a pipe has no buffer
+			pass(silence)
+		}
+		leg := north.link()
+		w.west.link().Close() // east is listed again, and seems to have no values
+		pass(10 * time.Second)
+		list("a", 10*time.Second) // too late for that listing
+		list("a", 10*time.Second)
+		list("b", 10*time.Second)
+		leg.expectSilence()
+		list("a", 2*time.Second) // the echo
+		leg.expectMessage("a")
+		leg.expectMessage("b")
+	})
+}
+
+func TestFullQueueOfAConnectedMemberIsReported(t *testing.T) {
+	for messages, reported := range map[uint16]bool{usualQueue / 2: false, usualQueue + emqxWindow: true} {
+		runShare(t, "devices/+/inbox", func(t *testing.T, w *world, sh *Share, _ *broker) {
+			east, west := w.east.link(), w.west.link()
+			for id := uint16(1); id <= messages+emqxWindow; id++ {
+				if id > emqxWindow {
+					west.acknowledge(west.expectMessage(fmt.Sprint(id - emqxWindow)).ID)
+				}
+				if id <= messages {
+					east.publish(id, "devices/w/inbox", fmt.Sprint(id))
+				}
+			}
+			pass(time.Second)
+			east.expectAck(mqtt.PUBACK, 1, 0)
+			m := findMember(sh, "east")
+			wantEqual(t, "reported", m.Loss+m.Warning != "", reported)
+		})
+	}
+}
