@@ -162,6 +162,7 @@ func (s *Session) put(direction int) {
 		return
 	}
 	c.any = true
+	s.mirrorEnding(FromDevice, c.ending.ToUpstream)
 	c.open[ToDevice] = s.ends[ToDevice].Write(c.ending.ToUpstream) == nil
 }
 
@@ -216,6 +217,7 @@ func (s *Session) tell() {
 	s.phase = telling
 	if c.due {
 		c.any = true
+		s.mirrorEnding(ToDevice, c.ending.ToDevice)
 		c.open[FromDevice] = s.ends[FromDevice].Write(c.ending.ToDevice) == nil
 	}
 	if !c.open[FromDevice] {

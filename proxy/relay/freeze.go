@@ -69,3 +69,9 @@ func (s *Session) Release() {
 	s.ends[0].Release()
 	s.ends[1].Release()
 }
+
+// RestoreMessages adds the counts of the previous process. State lacks them, because its format is fixed.
+func (s *Session) RestoreMessages(fromDevice, toDevice uint64) {
+	s.messages[FromDevice].Add(fromDevice)
+	s.messages[ToDevice].Add(toDevice)
+}

@@ -13,20 +13,21 @@ import (
 // turnBytes is how much a session carries in one direction before others have their turn.
 const turnBytes = 64 << 10
 
-// Session is a running pair. It takes 96 bytes and is made to be a field of what its owner keeps; it must not be copied or
+// Session is a running pair. It takes 112 bytes and is made to be a field of what its owner keeps; it must not be copied or
 // moved after Start.
 type Session struct {
-	ends    [2]*event.Conn // the source of each direction
-	owner   Owner
-	tally   *Tally
-	rules   *Rules
-	closing *closing // nil while both directions run
-	bytes   [2]atomic.Uint64
-	framers [2]mqtt.Framer
-	cause   Cause // the first one counts
-	phase   phase
-	ended   [2]bool // the end of this direction was read
-	muted   [2]bool // nothing of this direction is passed on any more
+	ends     [2]*event.Conn // the source of each direction
+	owner    Owner
+	tally    *Tally
+	rules    *Rules
+	closing  *closing // nil while both directions run
+	bytes    [2]atomic.Uint64
+	messages [2]atomic.Uint64
+	framers  [2]mqtt.Framer
+	cause    Cause // the first one counts
+	phase    phase
+	ended    [2]bool // the end of this direction was read
+	muted    [2]bool // nothing of this direction is passed on any more
 }
 
 type phase uint8
@@ -63,6 +64,11 @@ func (s *Session) Start(toUpstream, toDevice []byte) {
 // Bytes are what was carried so far, from any goroutine.
 func (s *Session) Bytes() (fromDevice, toDevice uint64) {
 	return s.bytes[FromDevice].Load(), s.bytes[ToDevice].Load()
+}
+
+// Messages returns how many PUBLISH packets were carried so far, from any goroutine.
+func (s *Session) Messages() (fromDevice, toDevice uint64) {
+	return s.messages[FromDevice].Load(), s.messages[ToDevice].Load()
 }
 
 // Ready implements event.Handler for both connections.
@@ -176,7 +182,9 @@ func (s *Session) carryLast(direction int, chunk []byte) {
 }
 
 func (s *Session) send(direction int, chunk []byte, write func([]byte) error) {
-	s.tally.feed(s.loop().Index(), direction, &s.framers[direction], chunk)
+	if n := s.tally.feed(s.loop().Index(), direction, &s.framers[direction], chunk); n > 0 {
+		s.messages[direction].Add(n)
+	}
 	if write(chunk) == nil {
 		s.bytes[direction].Store(s.bytes[direction].Load() + uint64(len(chunk))) // the loop alone writes it
 	}

@@ -10,8 +10,9 @@ import (
 // under a lock that only a reader of the counts ever contends for: about 15 ns for each chunk that is relayed, whatever the
 // number of packets in it.
 type Tally struct {
-	slots []slot
-	tap   Tap // see WithTap
+	slots  []slot
+	tap    Tap    // see WithTap
+	mirror Mirror // see Session.SetMirror
 }
 
 type slot struct {
@@ -37,19 +38,22 @@ func (t *Tally) Counts() Counts {
 	return sum
 }
 
-// feed lets the framer of a direction see a chunk and counts what it finds.
-func (t *Tally) feed(loop, direction int, f *mqtt.Framer, chunk []byte) {
+// feed lets the framer of a direction see a chunk and counts what it finds. It returns the number of PUBLISH packets.
+func (t *Tally) feed(loop, direction int, f *mqtt.Framer, chunk []byte) uint64 {
 	if t == nil {
 		var n mqtt.Counts
 		f.Feed(chunk, &n)
-		return
+		return n.Packets[mqtt.PUBLISH]
 	}
 	s := &t.slots[loop]
-	if t.tap != nil {
-		t.feedTapped(s, direction, f, chunk)
-		return
+	if t.tap != nil || t.mirror != nil {
+		return t.feedTapped(s, direction, f, chunk)
 	}
+	counts := &s.counts[direction]
 	s.mu.Lock()
-	f.Feed(chunk, &s.counts[direction])
+	before := counts.Packets[mqtt.PUBLISH]
+	f.Feed(chunk, counts)
+	messages := counts.Packets[mqtt.PUBLISH] - before
 	s.mu.Unlock()
+	return messages
 }

@@ -13,16 +13,20 @@ type Tap interface {
 // tap, so no packet is parsed twice, and sessions without a tap need no field for it.
 func (t *Tally) WithTap(tap Tap) *Tally { return &Tally{slots: t.slots, tap: tap} }
 
-func (t *Tally) feedTapped(s *slot, direction int, f *mqtt.Framer, chunk []byte) {
+func (t *Tally) feedTapped(s *slot, direction int, f *mqtt.Framer, chunk []byte) uint64 {
 	start, counts := *f, &s.counts[direction]
 	s.mu.Lock()
-	before := sumSubscriptionBytes(counts)
+	before, published := sumSubscriptionBytes(counts), counts.Packets[mqtt.PUBLISH]
 	f.Feed(chunk, counts)
-	found := sumSubscriptionBytes(counts) != before
+	found, messages := sumSubscriptionBytes(counts) != before, counts.Packets[mqtt.PUBLISH]-published
 	s.mu.Unlock()
-	if found {
+	if t.mirror != nil {
+		t.mirror.Observe(direction, start, chunk)
+	}
+	if found && t.tap != nil {
 		t.tap.Observe(direction, start, chunk)
 	}
+	return messages
 }
 
 func sumSubscriptionBytes(n *mqtt.Counts) uint64 {

@@ -54,3 +54,16 @@ func BenchmarkTap(b *testing.B) {
 		})
 	}
 }
+
+func TestEveryTallyCountsMessages(t *testing.T) {
+	for i, tally := range []*Tally{nil, NewTally(1), NewTally(1).WithTap(&chunkList{})} {
+		var f mqtt.Framer
+		var counts []uint64
+		for _, chunk := range []string{"\x30\x03\x00", "\x01t\xc0\x00\x30\x03\x00\x01t", "\xc0\x00"} {
+			counts = append(counts, tally.feed(0, FromDevice, &f, []byte(chunk)))
+		}
+		if !slices.Equal(counts, []uint64{0, 2, 0}) {
+			t.Errorf("tally %d counted %v", i, counts)
+		}
+	}
+}
