@@ -118,7 +118,7 @@ func (a *API) authorize(role Role) func(huma.Context, func(huma.Context)) {
 		}
 		tokens := a.tokens.Load()
 		if tokens == nil { // no tokens configured: Validate saw to it that this is loopback or meant so
-			info.who, info.role = "local", RoleAdmin
+			info.who, info.role, info.grants = "local", RoleAdmin, grants{{role: RoleAdmin}}
 			next(ctx)
 			return
 		}
@@ -139,6 +139,7 @@ func (a *API) authorize(role Role) func(huma.Context, func(huma.Context)) {
 			return
 		}
 		info.who, info.token, info.role = t.name, t.name, t.role
+		info.grants = grants{{role: t.role}}
 		if t.role < role {
 			writeProblem(w, r, newProblem(http.StatusForbidden, client.CodeForbidden, "this operation needs the role "+role.String()+"; the token has the role "+t.role.String()))
 			return

@@ -28,6 +28,8 @@ type requestInfo struct {
 	who     string // name of the token, "local" if the gateway has none
 	token   string // the same, "" if the gateway has none
 	role    Role   // of the token; admin if the gateway has none
+	grants  grants // all that the caller may do
+	scope   scope  // where the caller may use this operation
 	audited bool   // a write, or a read that leaves a line all the same
 	subject string // device key, cluster, node, gateway or session
 	code    string // of the problem, "" on success
