@@ -18,10 +18,12 @@ const tokenKey = 'turnout-token' + base // one host may publish several fleets
 const ranks = { read: 1, operate: 2, admin: 3 }
 
 // user is who is signed in. A gateway without tokens lets everybody do everything.
-export const user = { name: '', role: '' }
+// role is the highest one in any cluster, and fleetRole the one without a limit. Without that, clusters lists all that the user sees.
+export const user = { name: '', role: '', fleetRole: '', clusters: /** @type {string[] | null} */ (null) }
 
 // can reports whether the user has at least this role: read, operate or admin. Pages leave out what the user cannot do.
-export const can = role => ranks[user.role] >= ranks[role]
+// For operate-devices and admin-devices, it is enough to have the role in some clusters.
+export const can = role => ranks[role.endsWith('-devices') ? user.role : user.fleetRole] >= ranks[role.replace('-devices', '')]
 
 // signIn takes a token, or with null the one of this tab. It is kept until the tab is closed, and is sent in a header only.
 export async function signIn(token) {
@@ -29,11 +31,13 @@ export async function signIn(token) {
   const found = await get('/v1/token')
   user.name = found.name || ''
   user.role = found.role
+  user.fleetRole = found.limits ? found.limits.fleet_role || '' : found.role
+  user.clusters = user.fleetRole ? null : found.limits.read
 }
 
 export function signOut() {
   sessionStorage.removeItem(tokenKey)
-  user.name = user.role = ''
+  user.name = user.role = user.fleetRole = ''
 }
 
 // url builds a path from a template, each value as one segment: url`/v1/devices/${key}/route`.
