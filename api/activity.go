@@ -26,6 +26,7 @@ type RankingQuery struct {
 	By      string
 	Window  time.Duration
 	Limit   int
+	Count   string
 }
 
 const minRankingWindow = 100 * time.Millisecond
@@ -44,6 +45,7 @@ type rankSessionsInput struct {
 	By      string `query:"by" enum:"both,from_device,to_device" default:"both" doc:"Direction that decides the rank"`
 	Window  string `query:"window" default:"2s" doc:"How long to measure, 100ms to 20s. 0s ranks by the bytes since each session began"`
 	Limit   int    `query:"limit" minimum:"1" maximum:"1000" default:"20" doc:"Length of the ranking"`
+	Count   string `query:"count" enum:"bytes,messages,connects" doc:"What traffic counts; left out: bytes. connects ranks devices, whose items have only key, client_id, cluster, remote and since of the last connect"`
 }
 
 func (a *API) rankSessions(ctx context.Context, in *rankSessionsInput) (*answer[client.SessionRanking], error) {
@@ -63,6 +65,7 @@ func (a *API) rankSessions(ctx context.Context, in *rankSessionsInput) (*answer[
 		return nil, ErrUnreachable
 	}
 	q := RankingQuery{Cluster: f.Cluster, Node: f.Node, Gateway: gateway, By: in.By, Window: window, Limit: in.Limit}
+	q.Count = in.Count
 	return list(a.tables.Index(), a.opts.Activity.RankSessions(ctx, q)), nil
 }
 

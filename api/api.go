@@ -104,6 +104,7 @@ type API struct {
 	hostMustBeLocal bool
 	slots           chan struct{} // one for each request that may be served at once
 	commandSlots    chan struct{} // the same for single commands
+	sortedLists     chan struct{} // one for each sorted list of devices that is being made
 	commandBatches  chan struct{} // one for each batch of commands
 	eventStreams    chan struct{} // one for each stream of events
 	life            context.Context

@@ -61,9 +61,10 @@ func (a *API) listApplications(ctx context.Context, id string) client.Applicatio
 	return a.opts.Applications.ListApplications(ctx, id)
 }
 
-func (a *API) getApplication(ctx context.Context, in *ApplicationPath) (*answer[client.Application], error) {
+func (a *API) getApplication(ctx context.Context, in *getApplicationInput) (*answer[client.Application], error) {
 	index, found := a.tables.Index(), a.listApplications(ctx, in.Application)
 	if len(found.Items) > 0 && found.Items[0].ID == in.Application {
+		a.addChecks(ctx, &found.Items[0], in)
 		return list(index, found.Items[0]), nil
 	}
 	return nil, explainMissingApplication(found.Coverage)
@@ -104,7 +105,7 @@ func (a *API) removeApplication(ctx context.Context, in *removeApplicationInput)
 	if _, p := in.timeout(); p != nil {
 		return nil, p
 	}
-	found, err := a.getApplication(ctx, &in.ApplicationPath)
+	found, err := a.getApplication(ctx, &getApplicationInput{ApplicationPath: in.ApplicationPath})
 	if err != nil {
 		return nil, err
 	}

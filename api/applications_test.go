@@ -23,7 +23,7 @@ func (silentApplications) DisconnectEverywhere(context.Context, fsm.ApplicationI
 
 func TestApplicationsWithSilentGateway(t *testing.T) {
 	a := &API{tables: fsm.New(), opts: Options{Applications: silentApplications{}}}
-	_, notListed := a.getApplication(t.Context(), &ApplicationPath{"other"})
+	_, notListed := a.getApplication(t.Context(), &getApplicationInput{ApplicationPath: ApplicationPath{"other"}})
 	_, unconfirmed := a.removeApplication(t.Context(), &removeApplicationInput{ApplicationPath: ApplicationPath{"known"}})
 	for _, err := range []error{notListed, unconfirmed} {
 		if p, ok := errors.AsType[*problem](err); !ok || p.GetStatus() != http.StatusServiceUnavailable {

@@ -26,6 +26,7 @@ func (p *DevicePath) key() (fsm.DeviceKey, *problem) {
 
 func (a *API) registerDevices() {
 	const path = "/v1/devices/{key}"
+	a.sortedLists = make(chan struct{}, maxSortedLists)
 	register(a, RoleRead, read("list-devices", "/v1/devices", "List devices page by page, optionally filtered by prefix, other text, cluster, node or block"), a.listDevices)
 	register(a, RoleRead, read("get-device", path, "Get the record of a device"), a.getDevice)
 	register(a, RoleOperate, op("put-device", http.MethodPut, path, "Replace a device's settings; fields that are missing in the body are cleared"), a.putDevice)
@@ -71,9 +72,12 @@ type listDevicesInput struct {
 	FilterParams
 	Limit  int    `query:"limit" minimum:"1" maximum:"1000" default:"100" doc:"Most items of one page"`
 	Cursor string `query:"cursor" maxLength:"400" doc:"next_cursor of the page before"`
+
+	Order     string `query:"order" enum:"asc,desc" doc:"Sort by the bytes of the key, and count all matches. Each page then reads all records"`
+	Connected bool   `query:"connected" doc:"true: only devices with a live session; order defaults to asc"`
 }
 
-func (a *API) listDevices(_ context.Context, in *listDevicesInput) (*answer[client.DevicePage], error) {
+func (a *API) listDevices(ctx context.Context, in *listDevicesInput) (*answer[client.DevicePage], error) {
 	f, p := a.filter(&in.FilterParams)
 	if p != nil {
 		return nil, p
@@ -81,6 +85,13 @@ func (a *API) listDevices(_ context.Context, in *listDevicesInput) (*answer[clie
 	after, p := parseCursor(in.Cursor)
 	if p != nil {
 		return nil, p
+	}
+	// The cursor of an unsorted page can be the key of a device that a limited caller must not see.
+	if s := scopeFrom(ctx); in.Order != "" || in.Connected || s.limited() {
+		place := fsm.Place{Cluster: f.Cluster, Node: f.Node}
+		f.Cluster, f.Node = 0, 0
+		keys := fsm.KeyRange{After: after, Descending: in.Order == "desc", Limit: in.Limit}
+		return a.listSortedDevices(ctx, KeyQuery{Filter: f, Place: place, Range: keys, Scope: s}, in.Connected)
 	}
 	index := a.tables.Index()
 	page, next := a.tables.Devices(after, in.Limit, f)

@@ -1,5 +1,7 @@
 package fsm
 
+import "slices"
+
 // From Level7 on, gateways note subscriptions also where no cluster carries sessions, so that they are known when the
 // setting is turned on. Such an entry has notesOnly set. It says which subscriptions the device had at the broker of its
 // last connection, and nothing about where its messages go: sessionAt hides it, and no count includes it.
@@ -16,6 +18,22 @@ func (t *Tables) NotedSession(key DeviceKey, tenant Tenant) (at Place, complete 
 		return s.At, s.Complete
 	}
 	return Place{}, false
+}
+
+// NotedSubscriptions returns the subscriptions that gateways saw a broker grant to a device, and whether they are all.
+func (t *Tables) NotedSubscriptions(o SessionOwner, at Place) (list []Subscription, complete bool) {
+	devices, topo := t.rows.Load(), t.Topology()
+	r, _ := devices.get(o.Key)
+	slot, ok := topo.findSlot(&r, o.Tenant)
+	s := r.sessions.at(slot)
+	if !ok || s.Clean || !topo.SharesSessions(s.At, at) {
+		return nil, false
+	}
+	set, ok := devices.sessions.findSet(s.set)
+	if !ok { // a write has just replaced it
+		return nil, false
+	}
+	return slices.DeleteFunc(set.withSerials(s.serials).expand(o), Subscription.isCancelled), s.Complete
 }
 
 // LastPlace returns where a device connected last. It is zero if nothing is noted, which usually means at its home.

@@ -69,7 +69,7 @@ type pendingConn struct {
 	will       fsm.WillDigest
 	persistent bool   // the device asked for a session that outlasts the connection
 	clientID   string // at most maxShownID bytes
-	username   string // the same; empty without a connection log
+	username   string // the same
 	key        fsm.DeviceKey
 	tenant     fsm.Tenant
 	admitted   bool   // Admission.Leave is due

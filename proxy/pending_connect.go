@@ -41,9 +41,7 @@ func (p *pendingConn) parseConnect(b []byte) bool {
 	}
 	p.packet, p.early, p.in = bytes.Clone(b[:total]), bytes.Clone(b[total:]), nil
 	p.version, p.maxPacket, p.keepAlive = c.Version, c.MaximumPacketSize, c.KeepAlive
-	if p.g.connections != nil {
-		p.username = shown(c.Username)
-	}
+	p.username = shown(c.Username)
 	p.persistent = c.SessionExpiry > 0 || c.Version != mqtt.V5 && !c.CleanStart
 	p.clean, p.delayed = c.CleanStart, c.HasWill && c.Will.DelayInterval > 0
 	if c.HasWill {

@@ -39,6 +39,7 @@ func (p *pendingConn) handOver() {
 	if u.hasServerKeepAlive {
 		keepAlive = u.serverKeepAlive
 	}
+	info.Username, info.KeepAlive, info.Detailed = p.username, keepAlive, true
 	p.dev.AllowSilence(time.Duration(keepAlive) * time.Second)
 	early, ls := p.early, p.ls
 	g.monitor.NoteAccepted(place.Cluster, place.Node, p.identifyDevice())

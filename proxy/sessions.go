@@ -37,6 +37,11 @@ type SessionInfo struct {
 	Begun                Moment // orders the sessions of a device
 	Tenant               fsm.Tenant
 	Will                 fsm.WillDigest
+
+	Username  string
+	KeepAlive uint16    // seconds
+	Messages  [2]uint64 // PUBLISH packets from the device, and to it
+	Detailed  bool      // see session.Info
 }
 
 // Sessions returns the number of sessions.
@@ -53,9 +58,10 @@ func (g *Gateway) ListSessions(f SessionFilter, after uint64, limit int) (page [
 		page[i] = SessionInfo{
 			ID: s.ID, Key: s.Key, ClientID: s.ClientID(), Cluster: s.Place.Cluster, Node: s.Place.Node, Begun: s.Begun,
 			Listener: g.cfg.Listeners[s.Listener].Name, Remote: s.Remote(), Since: s.Since(), Version: byte(s.Version),
-			Tenant: s.Tenant, Will: s.Will,
+			Tenant: s.Tenant, Will: s.Will, Username: s.Username(), KeepAlive: s.KeepAlive(), Detailed: s.Detailed(),
 		}
 		page[i].FromDevice, page[i].ToDevice = s.Bytes()
+		page[i].Messages[0], page[i].Messages[1] = s.Messages()
 	}
 	return page, next
 }

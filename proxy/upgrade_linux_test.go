@@ -39,6 +39,9 @@ func TestHandOverReportsNothing(t *testing.T) {
 		id := fmt.Sprint([]string{"dev-", "not UTF-8 \xff"}[i%2], i)
 		conns = append(conns, x.connect(connectPacket("MQTT", 4, 0x82, nil, field(id), field("acme")), accept3))
 	}
+	for s := range x.gw.sessions.Scan(0, false) {
+		s.RestoreMessages(3, 5)
+	}
 	before, counts := x.listSessions(), x.gw.SessionCounts()
 	lacksUser := func(s SessionInfo) bool {
 		return x.gw.Connections().FindUsername(string(s.Key), s.ClientID, int64(s.Begun)) != "acme"
@@ -52,6 +55,11 @@ func TestHandOverReportsNothing(t *testing.T) {
 	}
 	if !maps.Equal(x.gw.SessionCounts(), counts) || slices.ContainsFunc(before, lacksUser) {
 		t.Errorf("counts %v or user names have changed", x.gw.SessionCounts())
+	}
+	for _, s := range x.listSessions() {
+		if s.Username != "acme" || s.Messages != [2]uint64{3, 5} || !s.Detailed {
+			t.Fatalf("details were lost: %+v", s)
+		}
 	}
 	if old, now := x.old.gw.admission.Sessions(), x.gw.admission.Sessions(); old != 0 || now != devices {
 		t.Errorf("%d places are taken in the old gateway and %d in the new one", old, now)

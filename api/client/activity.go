@@ -20,12 +20,13 @@ type RankingQuery struct {
 	By      string        // from_device, to_device or both; empty means both
 	Window  time.Duration // measure bytes per second for this long
 	Limit   int           // 0 for the gateway's default
+	Count   string        // bytes, messages or connects; empty means bytes
 }
 
 // SessionRanking lists the busiest sessions of the gateways that answered.
 type SessionRanking struct {
 	Items         []RankedSession `json:"items" nullable:"false" doc:"The busiest first, without idle sessions"`
-	WindowSeconds float64         `json:"window_seconds" doc:"Above 0, traffic is in bytes per second. With 0, it is in bytes since the session began"`
+	WindowSeconds float64         `json:"window_seconds" doc:"Above 0, traffic is per second. With 0, it is the total since the session began"`
 	Sessions      int             `json:"sessions" doc:"Number of sessions that match the filters"`
 	Traffic       float64         `json:"traffic" doc:"Sum for all those sessions, in the chosen direction"`
 	Outdated      []string        `json:"outdated,omitempty" doc:"Ids of the missing gateways whose release cannot rank sessions"`
@@ -38,11 +39,15 @@ type RankedSession struct {
 	Traffic           float64 `json:"traffic" doc:"In the chosen direction; decides the rank"`
 	TrafficFromDevice float64 `json:"traffic_from_device"`
 	TrafficToDevice   float64 `json:"traffic_to_device"`
+	Refused           float64 `json:"refused,omitempty" doc:"With count=connects: the part of traffic that was refused"`
 }
 
 // RankSessions returns the busiest sessions of all gateways. It takes at least q.Window.
 func (c *Client) RankSessions(ctx context.Context, q RankingQuery) (SessionRanking, error) {
 	v := filters(map[string]string{"cluster": q.Cluster, "node": q.Node, "gateway": q.Gateway, "by": q.By}, 0, q.Limit)
+	if q.Count != "" && q.Count != "bytes" { // older releases refuse the parameter
+		v.Set("count", q.Count)
+	}
 	v.Set("window", q.Window.String())
 	return call[SessionRanking](ctx, c, request{method: http.MethodGet, path: "/v1/sessions:top", query: v}, q.Window)
 }

@@ -35,6 +35,13 @@ type Application struct {
 	Missing        []string `json:"missing,omitempty" doc:"Legs that its connection misses now"`
 
 	Failures []ApplicationFailure `json:"failures,omitempty" doc:"What did not get through in the last hour, the latest first"`
+	Checks   []ApplicationCheck   `json:"checks,omitempty" doc:"With device or topic: whether such a message would reach it now"`
+}
+
+// ApplicationCheck is one condition for a device's message to reach an application. Brokers' access rules are not checked.
+type ApplicationCheck struct {
+	Result string `json:"result" enum:"ok,failed,unknown"`
+	Detail string `json:"detail"`
 }
 
 // ApplicationFailure counts the messages and filters of an application that did not get through for one reason, at all
@@ -103,6 +110,12 @@ func (c *Client) Applications(ctx context.Context) (out ApplicationList, err err
 // Application returns the application with this [Application.ID].
 func (c *Client) Application(ctx context.Context, id string) (out Application, err error) {
 	return read[Application](ctx, c, "/v1/applications", []string{id}, nil)
+}
+
+// CheckApplication is [Client.Application] with checks for a device key and a topic. Both may be empty.
+func (c *Client) CheckApplication(ctx context.Context, id, device, topic string) (Application, error) {
+	query := filters(map[string]string{"device": device, "topic": topic}, 0, 0)
+	return read[Application](ctx, c, "/v1/applications", []string{id}, query)
 }
 
 // ApplicationFilters returns a page of an application's filters. cursor is empty, or the NextCursor of the previous page.

@@ -23,6 +23,10 @@ type DeviceQuery struct {
 	Blocked  *bool
 	Limit    int    // of one page, 0 for the gateway's default
 	Cursor   string // of the page to begin with
+
+	// These two are for listings, whose pages then have a total.
+	Order     string // asc or desc, by key
+	Connected bool
 }
 
 func (q DeviceQuery) values() url.Values {
@@ -30,7 +34,10 @@ func (q DeviceQuery) values() url.Values {
 	if q.Blocked != nil {
 		v.Set("blocked", strconv.FormatBool(*q.Blocked))
 	}
-	return v
+	if q.Order != "" {
+		v.Set("order", q.Order)
+	}
+	return addFlags(v, map[string]bool{"connected": q.Connected})
 }
 
 // DevicePage returns one page of devices.

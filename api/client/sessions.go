@@ -21,6 +21,29 @@ type Session struct {
 	Protocol    string    `json:"protocol" doc:"Version of MQTT: 3.1, 3.1.1 or 5.0"`
 	FromDevice  uint64    `json:"from_device" doc:"Bytes from the device since then"`
 	ToDevice    uint64    `json:"to_device" doc:"Bytes to the device since then"`
+
+	Username      string          `json:"username,omitempty" doc:"The first 256 bytes. Without details it may be missing although the device sent one"`
+	Details       *SessionDetails `json:"details,omitempty" doc:"Missing if an older release serves the session, or did so earlier"`
+	Subscriptions *Subscriptions  `json:"subscriptions,omitempty" doc:"Only in answers about one device, for the first 16 sessions"`
+}
+
+// SessionDetails are the keep alive and the message counts of a session.
+type SessionDetails struct {
+	KeepAlive          uint16 `json:"keep_alive" doc:"Seconds, 0 for none; the broker's value if it has set one"`
+	MessagesFromDevice uint64 `json:"messages_from_device" doc:"PUBLISH packets since the device connected"`
+	MessagesToDevice   uint64 `json:"messages_to_device"`
+}
+
+// Subscriptions are those that gateways have noted. They note only those of persistent sessions with a record.
+type Subscriptions struct {
+	Items    []Subscription `json:"items" nullable:"false"`
+	Complete bool           `json:"complete" doc:"false: the session may have others"`
+}
+
+// Subscription is a topic filter that a broker has granted.
+type Subscription struct {
+	Filter string `json:"filter"`
+	QoS    uint8  `json:"qos"`
 }
 
 // Coverage tells whether an answer is about all gateways.

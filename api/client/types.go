@@ -213,6 +213,8 @@ type CloseOrder struct {
 type DevicePage struct {
 	Items      []Device `json:"items" nullable:"false"`
 	NextCursor string   `json:"next_cursor,omitempty"`
+	Total      *int     `json:"total,omitempty" doc:"With order or connected: the devices of all pages. A key that is connected through several gateways may count once for each"`
+	Missing    []string `json:"missing,omitempty" doc:"With connected: ids of gateways that did not answer or run an older release; their devices are left out"`
 }
 
 // DevicePut is the operator's whole word on a device: what is left out is taken away, the cluster with all that hangs on it included.

@@ -109,12 +109,14 @@ func (a *app) applicationShow() *cobra.Command {
 		Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeApplication,
 	}
 	allFilters := c.Flags().Bool("all-filters", false, "show all filters instead of the first 1024")
+	device := c.Flags().String("device", "", "check whether it hears the broker of the device with this `KEY`")
+	topic := c.Flags().String("topic", "", "check whether it has a filter for this `TOPIC`")
 	return a.readCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		id, err := findApplication(ctx, cl, args[0])
 		if err != nil {
 			return err
 		}
-		x, err := cl.Application(ctx, id)
+		x, err := cl.CheckApplication(ctx, id, *device, *topic)
 		if err == nil && *allFilters && len(x.Filters) < x.FilterCount {
 			x.Filters, err = listAllFilters(ctx, cl, id)
 			x.FilterCount = len(x.Filters)
@@ -177,6 +179,9 @@ func applicationFields(x *client.Application) []field {
 	}
 	for _, f := range x.Failures {
 		fields = append(fields, field{"problem", describeFailure(f)}, field{"remedy", f.Remedy})
+	}
+	for _, c := range x.Checks {
+		fields = append(fields, field{"check", c.Result + ": " + c.Detail})
 	}
 	return fields
 }

@@ -229,12 +229,14 @@ func (a *app) deviceList() *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List devices", Args: cobra.NoArgs,
 		Long: `List devices. The order is always the same, on every gateway, but it is not that of the keys. With a filter, including --prefix, the
-gateway looks at all devices.`,
+gateway looks at all devices. With --order or --connected it does so for each 1000 devices that it lists, and reports the total.`,
 	}
 	f := c.Flags()
 	f.StringVar(&q.Cluster, "cluster", "", "only devices of this `CLUSTER`")
 	f.StringVar(&q.Prefix, "prefix", "", "only devices whose key begins with `TEXT`")
 	f.StringVar(&q.Contains, "contains", "", "only devices with `TEXT` anywhere in the key; letter case counts")
+	f.BoolVar(&q.Connected, "connected", false, "only devices that are connected now")
+	choiceFlag(c, &q.Order, "order", "", "sort by key", "asc", "desc")
 	limits := addLimitFlags(c, "matching devices", usualLimit)
 	registerClusterFlag(a, c)
 	return a.readCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {
@@ -258,7 +260,7 @@ func registerClusterFlag(a *app, c *cobra.Command) {
 
 // pages asks for devices page by page until limit (0 for no limit) is reached. Each page is handed over as it comes, so a long list needs no
 // memory. It reports the cursor of what was left.
-func pages(ctx context.Context, cl *client.Client, q client.DeviceQuery, limit int, each func([]client.Device) error) (next string, err error) {
+func pages(ctx context.Context, cl *client.Client, q client.DeviceQuery, limit int, each func(client.DevicePage) error) (next string, err error) {
 	for got := 0; ; {
 		q.Limit = pageSize
 		if limit > 0 {
@@ -268,7 +270,7 @@ func pages(ctx context.Context, cl *client.Client, q client.DeviceQuery, limit i
 		if err != nil {
 			return "", err
 		}
-		if err := each(page.Items); err != nil {
+		if err := each(page); err != nil {
 			return "", err
 		}
 		got += len(page.Items)
@@ -285,9 +287,12 @@ func pages(ctx context.Context, cl *client.Client, q client.DeviceQuery, limit i
 // listDevices prints a table page by page.
 func (a *app) listDevices(ctx context.Context, cl *client.Client, q client.DeviceQuery, limit int) error {
 	t := a.newTable([]string{"KEY", "CLUSTER", "ORIGIN", "PIN", "BINDING", "BLOCKED"}, "ORIGIN")
-	next, err := pages(ctx, cl, q, limit, func(devices []client.Device) error {
+	var total *int
+	var missing []string
+	next, err := pages(ctx, cl, q, limit, func(page client.DevicePage) error {
+		total, missing = page.Total, merge(missing, page.Missing)
 		var rows [][]string
-		for _, d := range devices {
+		for _, d := range page.Items {
 			pin := nodeRef(d.Pin)
 			if d.PinStrict && pin != "" {
 				pin += " strict"
@@ -297,6 +302,10 @@ func (a *app) listDevices(ctx context.Context, cl *client.Client, q client.Devic
 		return t.print(rows)
 	})
 	a.noteHidden("device list", t)
+	a.warnMissing(ctx, cl, "device list", missing)
+	if total != nil {
+		fmt.Fprintf(a.stderr, "turnout: device list: %s in all\n", counted(*total, "device"))
+	}
 	if err == nil && next != "" {
 		a.moreMatch("device list", "devices")
 	}
@@ -306,8 +315,11 @@ func (a *app) listDevices(ctx context.Context, cl *client.Client, q client.Devic
 // listDevicesJSON prints one page object that holds all that was asked for, piece by piece.
 func (a *app) listDevicesJSON(ctx context.Context, cl *client.Client, q client.DeviceQuery, limit int) error {
 	separator := "{\n  \"items\": ["
-	next, err := pages(ctx, cl, q, limit, func(devices []client.Device) error {
-		for _, d := range devices {
+	var total *int
+	var missing []string
+	next, err := pages(ctx, cl, q, limit, func(page client.DevicePage) error {
+		total, missing = page.Total, merge(missing, page.Missing)
+		for _, d := range page.Items {
 			text, err := indentJSON(d, "    ")
 			if err != nil {
 				return err
@@ -329,6 +341,13 @@ func (a *app) listDevicesJSON(ctx context.Context, cl *client.Client, q client.D
 	}
 	if err == nil && next != "" {
 		_, err = fmt.Fprintf(a.stdout, ",\n  \"next_cursor\": %q", next)
+	}
+	if err == nil && total != nil {
+		_, err = fmt.Fprintf(a.stdout, ",\n  \"total\": %d", *total)
+	}
+	if err == nil && len(missing) > 0 {
+		ids, _ := indentJSON(missing, "  ") // strings always encode
+		_, err = fmt.Fprintf(a.stdout, ",\n  \"missing\": %s", ids)
 	}
 	if err == nil {
 		_, err = fmt.Fprintln(a.stdout, "\n}")

@@ -13,7 +13,7 @@ import (
 )
 
 func (a *app) sessionCommand() *cobra.Command {
-	return group("session", "List, find and close the sessions of devices on all gateways", a.sessionList(), a.sessionTop(), a.sessionFind(), a.sessionClose(), a.sessionDelete(), a.sessionDuplicates())
+	return group("session", "List, find and close the sessions of devices on all gateways", a.sessionList(), a.sessionTop(), a.sessionFind(), a.sessionShow(), a.sessionClose(), a.sessionDelete(), a.sessionDuplicates())
 }
 
 func (a *app) sessionList() *cobra.Command {
@@ -137,6 +137,14 @@ func sessionRows(sessions []client.Session) [][]string {
 
 func (a *app) sessionFind() *cobra.Command {
 	c := &cobra.Command{Use: "find KEY", Short: "Find the live sessions of a device; the exit code is 1 if there is none", Args: cobra.ExactArgs(1)}
+	return a.deviceSessionsCommand(c, func(sessions []client.Session) error {
+		return a.printTable("session find", sessionHeader, sessionRows(sessions), sessionExpendable...)
+	})
+}
+
+// deviceSessionsCommand makes c show the sessions of the device in its argument, and fail if there is none.
+func (a *app) deviceSessionsCommand(c *cobra.Command, show func([]client.Session) error) *cobra.Command {
+	verb := "session " + c.Name()
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		page, err := cl.DeviceSessions(ctx, args[0])
 		if err != nil {
@@ -145,17 +153,17 @@ func (a *app) sessionFind() *cobra.Command {
 		if a.output == outputJSON {
 			err = a.printJSON(page)
 		} else if len(page.Items) > 0 {
-			err = a.printTable("session find", sessionHeader, sessionRows(page.Items), sessionExpendable...)
+			err = show(page.Items)
 		}
 		if err != nil {
 			return err
 		}
 		if page.NextCursor != "" && a.output != outputJSON {
-			fmt.Fprintln(a.stderr, "turnout: session find: the device has more sessions; use session list --device to see them")
+			fmt.Fprintln(a.stderr, "turnout: "+verb+": the device has more sessions; use session list --device to see them")
 		}
 		switch {
 		case len(page.Items) > 0:
-			a.warnMissing(ctx, cl, "session find", page.Missing)
+			a.warnMissing(ctx, cl, verb, page.Missing)
 			return nil
 		case page.Partial:
 			return fmt.Errorf("no session found, but there was no answer from %s", cells(gatewayNames(ctx, cl, page.Missing)))

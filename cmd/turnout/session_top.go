@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,21 +16,23 @@ import (
 )
 
 func (a *app) sessionTop() *cobra.Command {
-	var q client.RankingQuery
+	q := client.RankingQuery{Count: "bytes"}
 	var total bool
 	by := "both"
 	c := &cobra.Command{
 		Use: "top", Short: "Rank live sessions by traffic", Args: cobra.NoArgs,
-		Long: `Measure the traffic of all sessions for a moment, and list the busiest. IN is from the device, OUT is to it.`,
+		Long: `Measure the traffic of all sessions for a moment, and list the busiest. IN is from the device, OUT is to it.
+With --count connects, list the devices that connect most often, also those that are refused.`,
 	}
 	f := c.Flags()
 	f.StringVar(&q.Cluster, "cluster", "", "only sessions in this `CLUSTER`")
 	f.StringVar(&q.Node, "node", "", "only sessions on this `NODE` of the cluster")
 	f.StringVar(&q.Gateway, "gateway", "", "only sessions through the gateway with this `ID`")
 	f.DurationVar(&q.Window, "window", 2*time.Second, "measure for this `DURATION`, at most 20s")
-	f.BoolVar(&total, "total", false, "rank by the bytes since each session began")
+	f.BoolVar(&total, "total", false, "rank by the totals since each session began, or by all connects in the log")
 	f.IntVar(&q.Limit, "limit", 20, "at most `NUMBER` sessions, up to 1000")
 	choiceFlag(c, &by, "by", "", "direction that decides the rank", "both", "in", "out")
+	choiceFlag(c, &q.Count, "count", "", "what to count", "bytes", "messages", "connects")
 	c.MarkFlagsMutuallyExclusive("window", "total")
 	registerClusterFlag(a, c)
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {
@@ -37,6 +41,8 @@ func (a *app) sessionTop() *cobra.Command {
 			return usageError("--limit must be at least 1")
 		case q.Window < 0:
 			return usageError("--window must not be negative")
+		case q.Count == "connects" && by != "both":
+			return usageError("connects have no direction; leave out --by")
 		case total:
 			q.Window = 0
 		}
@@ -52,19 +58,28 @@ func (a *app) sessionTop() *cobra.Command {
 			return a.printJSON(ranking)
 		}
 		defer a.warnUnranked(ctx, cl, &ranking)
-		return a.printRanking(&ranking)
+		return a.printRanking(&ranking, q.Count)
 	})
 }
 
-func (a *app) printRanking(r *client.SessionRanking) error {
+func (a *app) printRanking(r *client.SessionRanking, count string) error {
 	unit := ""
 	if r.WindowSeconds > 0 {
 		unit = "/s"
 	}
+	format := func(n float64) string {
+		if count == "bytes" {
+			return scaledBytes(n) + unit
+		}
+		return strconv.FormatFloat(math.Round(100*n)/100, 'f', -1, 64) + unit
+	}
+	if count == "connects" {
+		return a.printConnects(r, format)
+	}
 	var rows [][]string
 	for _, s := range r.Items {
 		rows = append(rows, []string{
-			s.Key, scaledBytes(s.TrafficFromDevice) + unit, scaledBytes(s.TrafficToDevice) + unit,
+			s.Key, format(s.TrafficFromDevice), format(s.TrafficToDevice),
 			fmt.Sprintf("%.1f%%", 100*s.Traffic/r.Traffic), s.Cluster, nodeRef(s.Node), cmp.Or(s.GatewayName, s.Gateway),
 			s.ClientID, s.Remote, s.Since.UTC().Format(time.RFC3339), s.ID,
 		})
@@ -75,6 +90,22 @@ func (a *app) printRanking(r *client.SessionRanking) error {
 	}
 	header := []string{"KEY", "IN", "OUT", "SHARE", "CLUSTER", "NODE", "GATEWAY", "CLIENT ID", "REMOTE", "SINCE", "ID"}
 	return a.printTable("session top", header, rows, "ID", "SINCE", "CLIENT ID", "REMOTE", "NODE", "GATEWAY")
+}
+
+func (a *app) printConnects(r *client.SessionRanking, format func(float64) string) error {
+	var rows [][]string
+	for _, s := range r.Items {
+		rows = append(rows, []string{
+			s.Key, format(s.Traffic), format(s.Refused), fmt.Sprintf("%.1f%%", 100*s.Traffic/r.Traffic), s.Cluster,
+			s.ClientID, s.Remote, s.Since.UTC().Format(time.RFC3339),
+		})
+	}
+	if len(rows) == 0 {
+		fmt.Fprintln(a.stderr, "turnout: session top: no connects in this time")
+		return nil
+	}
+	header := []string{"KEY", "CONNECTS", "REFUSED", "SHARE", "CLUSTER", "CLIENT ID", "REMOTE", "LAST"}
+	return a.printTable("session top", header, rows, "LAST", "CLIENT ID")
 }
 
 // warnUnranked names the gateways whose sessions are not in the ranking.

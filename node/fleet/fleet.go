@@ -72,7 +72,8 @@ type Fleet struct {
 
 	locator locator.Locator
 
-	maxDigests int // that a search for duplicates keeps in memory
+	maxDigests      int           // that a search for duplicates keeps in memory
+	connectRankings chan struct{} // one for each that is being measured
 
 	handOver atomic.Pointer[transit.Link] // nil unless an upgrade runs
 	moved    atomic.Uint64                // sessions that it has moved
@@ -83,7 +84,7 @@ func Build(o Options) *Fleet {
 	f := &Fleet{
 		gateways: rpc.Gateways{Tables: o.Tables, Asker: o.Asker}, tables: o.Tables, entrance: o.Entrance, drain: o.Drain,
 		alarms: o.Alarms, certificates: o.Certificates, pulses: o.Pulses, monitor: o.Monitor, meter: o.Meter,
-		epoch: rand.Uint32() | 1, maxDigests: 1 << 20,
+		epoch: rand.Uint32() | 1, maxDigests: 1 << 20, connectRankings: make(chan struct{}, maxConnectRankings),
 	}
 	f.events = events.NewHub(&f.gateways, func() []peer.Alarm { return f.alarms() }, f.listOwnFailures)
 	f.charts = charts.New(&f.gateways)
@@ -101,6 +102,8 @@ func (f *Fleet) serveCalls(mux rpc.Mux) {
 	evidenceCall.Serve(mux, f.answerEvidence)
 	connectionsCall.Serve(mux, answerWhenWhole(f, f.answerConnections))
 	rankCall.Serve(mux, answerWhenWhole(f, f.answerRank))
+	connectsCall.Serve(mux, answerWhenWhole(f, f.answerConnects))
+	connectedCall.Serve(mux, answerWhenWhole(f, f.answerConnected))
 	for _, c := range f.listSessionCalls() {
 		c.serve(mux)
 	}

@@ -25,7 +25,33 @@ func (f *Fleet) ListSessions(ctx context.Context, q api.SessionQuery) (client.Se
 	} else {
 		f.listInTurn(ctx, q, &p)
 	}
-	return p.page(f.tables.Topology()), nil
+	page := p.page(f.tables.Topology())
+	if q.Key != "" {
+		for i := range min(len(p.items), maxWithSubscriptions) {
+			page.Items[i].Subscriptions = f.listSubscriptions(&p.items[i].session, p.items)
+		}
+	}
+	return page, nil
+}
+
+// maxWithSubscriptions bounds an answer, because the filters of one session may take 32 KiB.
+const maxWithSubscriptions = 16
+
+// listSubscriptions returns what the tables know about one of a device's sessions.
+func (f *Fleet) listSubscriptions(s *session, all []found) *client.Subscriptions {
+	out := &client.Subscriptions{Items: []client.Subscription{}}
+	for _, other := range all {
+		if other.Cluster == s.Cluster && string(other.ClientID) != string(s.ClientID) {
+			return out // the record does not say which client subscribed
+		}
+	}
+	owner := fsm.SessionOwner{Key: fsm.DeviceKey(s.Key), Tenant: s.Tenant, ClientID: string(s.ClientID)}
+	noted, complete := f.tables.NotedSubscriptions(owner, fsm.Place{Cluster: s.Cluster, Node: s.Node})
+	for _, sub := range noted {
+		out.Items = append(out.Items, client.Subscription{Filter: sub.Filter, QoS: sub.Options & 0b11})
+	}
+	out.Complete = complete
+	return out
 }
 
 // A cursor is the id of the last session of a page, in base64 so that nobody builds one.

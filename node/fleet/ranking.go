@@ -19,11 +19,12 @@ import (
 var rankCall = rpc.Method[rankRequest, rankReply]{Name: "sessions-rank"}
 
 type rankRequest struct {
-	Cluster fsm.ClusterID     `cbor:"1,keyasint,omitempty"`
-	Node    fsm.NodeID        `cbor:"2,keyasint,omitempty"`
-	By      traffic.Direction `cbor:"3,keyasint,omitempty"`
-	Window  time.Duration     `cbor:"4,keyasint,omitempty"`
-	Limit   int               `cbor:"5,keyasint"`
+	Cluster  fsm.ClusterID     `cbor:"1,keyasint,omitempty"`
+	Node     fsm.NodeID        `cbor:"2,keyasint,omitempty"`
+	By       traffic.Direction `cbor:"3,keyasint,omitempty"`
+	Window   time.Duration     `cbor:"4,keyasint,omitempty"`
+	Limit    int               `cbor:"5,keyasint"`
+	Messages bool              `cbor:"6,keyasint,omitempty"`
 }
 
 // rankReply is a traffic.Ranking as gateways send it to each other.
@@ -34,6 +35,7 @@ type rankReply struct {
 	Bytes    uint64          `cbor:"4,keyasint,omitempty"`
 	Elapsed  time.Duration   `cbor:"5,keyasint,omitempty"`
 	Cut      bool            `cbor:"6,keyasint,omitempty"` // the end of Top did not fit into the answer
+	Messages bool            `cbor:"7,keyasint,omitempty"` // as asked; older releases always count bytes
 }
 
 type rankedSession struct {
@@ -48,9 +50,10 @@ func (f *Fleet) answerRank(ctx context.Context, r rankRequest) (rankReply, error
 	}
 	ranking, err := f.meter.Rank(ctx, traffic.Query{
 		Place: proxy.Place{Cluster: r.Cluster, Node: r.Node}, By: r.By, Window: r.Window,
-		Limit: min(max(r.Limit, 1), maxPage),
+		Limit: min(max(r.Limit, 1), maxPage), Messages: r.Messages,
 	})
 	out := rankReply{Epoch: f.epoch, Sessions: ranking.Sessions, Bytes: ranking.Bytes, Elapsed: ranking.Elapsed}
+	out.Messages = r.Messages
 	size := 64 // for the rest of the reply
 	for _, top := range ranking.Top {
 		page, _ := f.entrance.ListSessions(proxy.SessionFilter{}, top.ID-1, 1)
@@ -80,18 +83,30 @@ func (f *Fleet) RankSessions(ctx context.Context, q api.RankingQuery) client.Ses
 		ids = []fsm.GatewayID{q.Gateway}
 	}
 	out := client.SessionRanking{Items: []client.RankedSession{}, WindowSeconds: q.Window.Seconds()}
+	if q.Count == "connects" {
+		f.rankConnects(ctx, &out, ids, request)
+		return out
+	}
+	request.Messages = q.Count == "messages"
 	for _, a := range rankCall.WithTimeout(q.Window+rpc.QueryTimeout).AskEach(ctx, &f.gateways, ids, request) {
+		if a.Err == nil && a.Reply.Messages != request.Messages {
+			a.Err = fsm.ErrUnsupported
+		}
 		if a.Err == nil {
 			f.mergeRanking(&out, a.Gateway, &request, &a.Reply)
 		}
 		if a.Err != nil || a.Reply.Cut {
-			out.Partial, out.Missing = true, append(out.Missing, string(a.Gateway))
-		}
-		if errors.Is(a.Err, fsm.ErrUnsupported) {
-			out.Outdated = append(out.Outdated, string(a.Gateway))
+			noteUnranked(&out, a.Gateway, a.Err)
 		}
 	}
 	return out
+}
+
+func noteUnranked(out *client.SessionRanking, id fsm.GatewayID, err error) {
+	out.Partial, out.Missing = true, append(out.Missing, string(id))
+	if errors.Is(err, fsm.ErrUnsupported) {
+		out.Outdated = append(out.Outdated, string(id))
+	}
 }
 
 // mergeRanking adds the reply of one gateway, and drops the sessions that fall out of the ranking.

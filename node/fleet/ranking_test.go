@@ -20,7 +20,8 @@ func (w *town) sendSteadily(id fsm.GatewayID, rate uint64) {
 	w.of(id).UseMeter(traffic.NewMeter(func(yield func(traffic.Reading) bool) {
 		for _, s := range w.halls[id].sessions {
 			sent := s.FromDevice + s.ID*rate*uint64(time.Since(start).Seconds())
-			if !yield(traffic.Reading{ID: s.ID, Place: proxy.Place{Cluster: s.Cluster}, FromDevice: sent}) {
+			messages := [2]uint64{7 + 6/s.ID*rate*uint64(time.Since(start).Seconds())}
+			if !yield(traffic.Reading{ID: s.ID, Place: proxy.Place{Cluster: s.Cluster}, FromDevice: sent, Messages: messages}) {
 				return
 			}
 		}
@@ -48,6 +49,7 @@ func TestRankSessions(t *testing.T) {
 			{api.RankingQuery{Limit: 3, Window: window, Cluster: 1}, "[b2=24 a2=20] of 2=44" + incomplete},
 			{api.RankingQuery{Limit: 3, Window: window, By: "to_device"}, "[] of 6=0" + incomplete},
 			{api.RankingQuery{Limit: 2, Window: window, Gateway: "a"}, "[a3=30 a2=20] of 3=60 false [] []"},
+			{api.RankingQuery{Limit: 2, Window: window, Count: "messages"}, "[b1=72 a1=60] of 6=242" + incomplete},
 		} {
 			r := w.of("b").RankSessions(t.Context(), tc.q)
 			var top []string

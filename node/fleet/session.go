@@ -28,18 +28,24 @@ type session struct {
 	Begun      int64          `cbor:"12,keyasint,omitempty"` // see connlog.Entry
 	Tenant     fsm.Tenant     `cbor:"13,keyasint,omitzero"`
 	Will       fsm.WillDigest `cbor:"14,keyasint,omitempty"`
+	Username   []byte         `cbor:"15,keyasint,omitempty"`
+	KeepAlive  uint16         `cbor:"16,keyasint,omitempty"`
+	Messages   [2]uint64      `cbor:"17,keyasint,omitzero"`
+	Detailed   bool           `cbor:"18,keyasint,omitempty"`
 }
 
 func newSession(s *proxy.SessionInfo) session {
 	return session{
 		ID: s.ID, Key: []byte(s.Key), ClientID: []byte(s.ClientID), Cluster: s.Cluster, Node: s.Node, Listener: s.Listener, Remote: s.Remote,
 		Since: s.Since.UnixMilli(), Protocol: s.Version, FromDevice: s.FromDevice, ToDevice: s.ToDevice, Begun: int64(s.Begun), Tenant: s.Tenant,
-		Will: s.Will,
+		Will: s.Will, Username: []byte(s.Username), KeepAlive: s.KeepAlive, Messages: s.Messages, Detailed: s.Detailed,
 	}
 }
 
 // size is about how many bytes the session takes in an answer.
-func (s *session) size() int { return 150 + len(s.Key) + len(s.ClientID) + len(s.Listener) }
+func (s *session) size() int {
+	return 180 + len(s.Username) + len(s.Key) + len(s.ClientID) + len(s.Listener)
+}
 
 // json returns the session as the admin API shows it. id says where it is.
 func (s *session) json(topo *fsm.Topology, id sessionID) client.Session {
@@ -47,6 +53,10 @@ func (s *session) json(topo *fsm.Topology, id sessionID) client.Session {
 	out := client.Session{
 		ID: id.String(), Key: string(s.Key), ClientID: string(s.ClientID), Node: api.NodeRef(c, s.Node), Gateway: string(id.gateway),
 		Listener: s.Listener, Since: time.UnixMilli(s.Since).UTC(), Protocol: protocolName(s.Protocol), FromDevice: s.FromDevice, ToDevice: s.ToDevice,
+		Username: string(s.Username),
+	}
+	if s.Detailed {
+		out.Details = &client.SessionDetails{KeepAlive: s.KeepAlive, MessagesFromDevice: s.Messages[0], MessagesToDevice: s.Messages[1]}
 	}
 	if c != nil {
 		out.Cluster = string(c.Name)

@@ -43,6 +43,7 @@ type Reading struct {
 	Place                session.Place
 	Since                time.Time
 	FromDevice, ToDevice uint64
+	Messages             [2]uint64 // from the device, and to it
 }
 
 // ReadTable yields the counters of connected devices in the order of session ids.
@@ -50,6 +51,7 @@ func ReadTable(t *session.Table) iter.Seq[Reading] {
 	return func(yield func(Reading) bool) {
 		for s := range t.Scan(0, false) {
 			r := Reading{ID: s.ID, Place: s.Place, Since: s.Since()}
+			r.Messages[0], r.Messages[1] = s.Messages()
 			if r.FromDevice, r.ToDevice = s.Bytes(); !yield(r) {
 				return
 			}
@@ -63,6 +65,14 @@ type Query struct {
 	By     Direction
 	Window time.Duration // how long to measure; 0 ranks the bytes since each CONNECT
 	Limit  int           // at least 1
+	// Messages puts the message counts in the place of all bytes of the Ranking.
+	Messages bool
+}
+
+func (q *Query) chooseCounters(r *Reading) {
+	if q.Messages {
+		r.FromDevice, r.ToDevice = r.Messages[0], r.Messages[1]
+	}
 }
 
 func (q *Query) matches(at session.Place) bool {
@@ -128,6 +138,7 @@ func (m *Meter) rankAgainst(before *baseline, q *Query) (out Ranking) {
 		if !q.matches(r.Place) {
 			continue
 		}
+		q.chooseCounters(&r)
 		before.subtractFrom(&r)
 		out.Sessions++
 		out.Bytes += weigh(r)
@@ -152,6 +163,7 @@ func (m *Meter) readBaseline(q *Query) *baseline {
 	b, previous := &baseline{at: time.Now()}, uint64(0)
 	for r := range m.readings {
 		if q.matches(r.Place) {
+			q.chooseCounters(&r)
 			for _, n := range [...]uint64{r.ID - previous, r.FromDevice, r.ToDevice} {
 				b.packed = binary.AppendUvarint(b.packed, n)
 			}

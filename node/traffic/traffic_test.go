@@ -26,8 +26,8 @@ func TestRankAgainstSorting(t *testing.T) {
 			want := Ranking{Elapsed: time.Second}
 			for i := range rng.Uint64N(400) {
 				at := session.Place{Cluster: fsm.ClusterID(1 + rng.IntN(2)), Node: fsm.NodeID(1 + rng.IntN(2))}
-				old := Reading{i/50<<42 + i + 1, at, start.Add(-time.Hour), rng.Uint64N(1 << 40), rng.Uint64N(300)}
-				sent := Reading{old.ID, at, old.Since, rng.Uint64N(20), rng.Uint64N(3)}
+				old := Reading{i/50<<42 + i + 1, at, start.Add(-time.Hour), rng.Uint64N(1 << 40), rng.Uint64N(300), [2]uint64{}}
+				sent := Reading{old.ID, at, old.Since, rng.Uint64N(20), rng.Uint64N(3), [2]uint64{}}
 				switch rng.IntN(6) {
 				case 0: // ends
 					before = append(before, old)
@@ -39,7 +39,7 @@ func TestRankAgainstSorting(t *testing.T) {
 					after, sent = append(after, old), Reading{}
 				default:
 					before = append(before, old)
-					after = append(after, Reading{old.ID, at, old.Since, old.FromDevice + sent.FromDevice, old.ToDevice + sent.ToDevice})
+					after = append(after, Reading{old.ID, at, old.Since, old.FromDevice + sent.FromDevice, old.ToDevice + sent.ToDevice, [2]uint64{}})
 				}
 				if q.Place.Cluster == 1 && at.Cluster == 2 || q.Place.Node == 1 && at.Node == 2 {
 					continue

@@ -44,3 +44,6 @@ func (l *Log) Scan(f Filter, from uint64, take func(*Entry) (full bool)) (next u
 	}
 	return 0
 }
+
+// Each calls visit for each entry that matches, in no order. visit must neither keep the entry nor use the log.
+func (l *Log) Each(f Filter, visit func(*Entry)) { l.each(f, visit) }

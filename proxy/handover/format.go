@@ -19,7 +19,10 @@ import (
 // formatVersion is the first byte of an offer and of a batch; CBOR follows. The format includes the State types of
 // other packages, and the way in which package session makes IDs. A successor refuses fields that it does not know, so
 // any change needs a new version. A release must still read the version of the release before it.
-const formatVersion = 1
+const formatVersion = 2
+
+// oldFormat lacks the last fields of sessionState. A sender writes it for a successor of an older release.
+const oldFormat = 1
 
 // terms say what a successor can take. They have no version, and unknown fields are ignored.
 type terms struct {
@@ -55,7 +58,7 @@ type sessionState struct {
 	ID          uint64           `cbor:"1,keyasint"`
 	Key         fsm.DeviceKey    `cbor:"2,keyasint,omitempty"`
 	ClientID    string           `cbor:"3,keyasint,omitempty"`
-	Username    string           `cbor:"4,keyasint,omitempty"` // if the connection log has it
+	Username    string           `cbor:"4,keyasint,omitempty"`
 	Tenant      fsm.Tenant       `cbor:"5,keyasint"`
 	Cluster     fsm.ClusterID    `cbor:"6,keyasint"`
 	Node        fsm.NodeID       `cbor:"7,keyasint"`
@@ -74,6 +77,11 @@ type sessionState struct {
 	WebSocket   *websocket.State `cbor:"20,keyasint,omitzero"`
 	Tap         *carry.TapState  `cbor:"21,keyasint,omitzero"`
 	Returns     uint8            `cbor:"22,keyasint,omitempty"` // failed attempts to send the device home
+
+	// Since format 2.
+	KeepAlive uint16    `cbor:"23,keyasint,omitempty"`
+	Messages  [2]uint64 `cbor:"24,keyasint,omitzero"` // by direction
+	Detailed  bool      `cbor:"25,keyasint,omitempty"`
 }
 
 // closing is an end that the old process owed to a session of an earlier batch.
@@ -112,22 +120,29 @@ var (
 
 // EncodeTerms describes a successor with these listeners and so many descriptors for devices and nodes.
 func EncodeTerms(listeners []Listener, descriptors int) []byte {
-	b, _ := encoding.Marshal(terms{[]uint8{formatVersion}, listeners, descriptors}) // plain data
+	b, _ := encoding.Marshal(terms{[]uint8{oldFormat, formatVersion}, listeners, descriptors}) // plain data
 	return b
 }
 
-func encodeMessage(v any) []byte {
+// encodeMessage clears the fields of a batch that the format lacks.
+func encodeMessage(format uint8, v any) []byte {
+	if batch, ok := v.(*batchState); ok && format == oldFormat {
+		for i := range batch.Sessions {
+			s := &batch.Sessions[i]
+			s.KeepAlive, s.Messages, s.Detailed = 0, [2]uint64{}, false
+		}
+	}
 	b, _ := encoding.Marshal(v) // plain data
 	defer clear(b)
-	return append([]byte{formatVersion}, b...)
+	return append([]byte{format}, b...)
 }
 
 func decodeMessage(b []byte, v any) error {
 	switch {
 	case len(b) == 0:
 		return errors.New("empty message")
-	case b[0] != formatVersion:
-		return fmt.Errorf("state format %d is unknown; this release reads %d", b[0], formatVersion)
+	case b[0] != formatVersion && b[0] != oldFormat:
+		return fmt.Errorf("state format %d is unknown; this release reads %d and %d", b[0], oldFormat, formatVersion)
 	}
 	return strict.Unmarshal(b[1:], v)
 }
@@ -137,6 +152,7 @@ func describeSession(id uint64, i session.Info, listener string) sessionState {
 		ID: id, Key: i.Key, ClientID: i.ClientID, Tenant: i.Tenant, Cluster: i.Place.Cluster, Node: i.Place.Node,
 		Away: i.Away, StandbyOf: i.StandbyOf, Remote: i.Remote, Since: i.Since.UnixNano(), Begun: i.Begun, Index: i.Index,
 		Listener: listener, Version: i.Version, MaxPacket: i.MaxPacket, Clean: i.Clean, DelayedWill: i.DelayedWill,
+		Username: i.Username, KeepAlive: i.KeepAlive, Detailed: i.Detailed,
 	}
 }
 
@@ -145,6 +161,7 @@ func (s *sessionState) toInfo(listener uint8) session.Info {
 		Key: s.Key, ClientID: s.ClientID, Tenant: s.Tenant, Place: session.Place{Cluster: s.Cluster, Node: s.Node},
 		Away: s.Away, StandbyOf: s.StandbyOf, Remote: s.Remote, Since: time.Unix(0, s.Since), Begun: s.Begun, Index: s.Index,
 		Listener: listener, Version: s.Version, MaxPacket: s.MaxPacket, Clean: s.Clean, DelayedWill: s.DelayedWill,
+		Username: s.Username, KeepAlive: s.KeepAlive, Detailed: s.Detailed,
 	}
 }
 

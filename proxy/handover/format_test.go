@@ -55,9 +55,14 @@ func fillFields(v reflect.Value, name string) {
 
 // TestStateFormat pins the format. Never update the files of a released version: raise formatVersion.
 func TestStateFormat(t *testing.T) {
+	checkFormat(t, oldFormat)
+	checkFormat(t, formatVersion)
+}
+
+func checkFormat(t *testing.T, format uint8) {
 	for name, want := range map[string]any{"terms": &terms{}, "offer": &offer{}, "batch": &batchState{}} {
 		fillFields(reflect.ValueOf(want).Elem(), name)
-		encoded, path := encodeMessage(want), fmt.Sprintf("testdata/v%d-%s.golden", formatVersion, name)
+		encoded, path := encodeMessage(format, want), fmt.Sprintf("testdata/v%d-%s.golden", format, name)
 		if *update {
 			_ = os.WriteFile(path, []byte(hex.Dump(encoded)), 0o644)
 		}
@@ -85,11 +90,11 @@ func TestWholeInfoMoves(t *testing.T) {
 }
 
 func TestOtherFormatsAreRefused(t *testing.T) {
-	later, _ := encoding.Marshal(map[int]any{1: []uint8{2, 3}, 99: "a later field"})
+	later, _ := encoding.Marshal(map[int]any{1: []uint8{3, 4}, 99: "a later field"})
 	_, laterTerms := NewSender(nil, later)
-	_, laterOffer := NewReceiver(nil, []byte{2, 0xA0})
-	_, laterField := new(Receiver).Prepare(encodeMessage(map[int]int{99: 1}), nil)
-	for want, err := range map[string]error{"formats [2 3]": laterTerms, "format 2": laterOffer, "unknown field": laterField} {
+	_, laterOffer := NewReceiver(nil, []byte{3, 0xA0})
+	_, laterField := new(Receiver).Prepare(encodeMessage(formatVersion, map[int]int{99: 1}), nil)
+	for want, err := range map[string]error{"formats [3 4]": laterTerms, "format 3": laterOffer, "unknown field": laterField} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
 		}

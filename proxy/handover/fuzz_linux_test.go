@@ -40,7 +40,7 @@ func newTestReceiver(t *testing.T) (*Receiver, <-chan relay.Stats) {
 		WebSocket: func(uint8) *websocket.Options { return &websocket.Options{} },
 		Tally:     func(fsm.ClusterID) *relay.Tally { return relay.NewTally(1) },
 		Began:     func(*session.Session) {}, Enqueue: func(Record) {},
-	}, encodeMessage(offer{IDLimit: 100}))
+	}, encodeMessage(formatVersion, offer{IDLimit: 100}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +52,7 @@ func FuzzBatch(f *testing.F) {
 	s, traffic := sessionState{ID: 1, Listener: "a", Version: mqtt.V5}, []byte("\x01\x00\x01\x82\x82\x00\x00\x00\x00\xc0\x00")
 	valid := map[string]bool{}
 	addSeed := func(ok bool) {
-		state := encodeMessage(batchState{Sessions: []sessionState{s}, Closings: []closing{{ID: 2}}, Records: []Record{{}}})
+		state := encodeMessage(formatVersion, batchState{Sessions: []sessionState{s}, Closings: []closing{{ID: 2}}, Records: []Record{{}}})
 		valid[string(state)] = ok
 		f.Add(state, traffic)
 	}

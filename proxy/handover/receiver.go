@@ -214,12 +214,13 @@ func (p *Prepared) startSessions() {
 			pair.Tally = pair.Tally.WithTap(g.Carrier.RestoreTap(st.Tap, owner, at, st.Version))
 		}
 		s := g.Sessions.Inherit(st.ID, info, pair, &st.Relay)
+		s.RestoreMessages(st.Messages[0], st.Messages[1])
 		g.Evictions.Inherited(s, st.Returns)
 		g.Began(s)
 	}
 }
 
-// logSessions puts the CONNECTs back into the connection log, the only place that knows the user name of a session.
+// logSessions puts the CONNECTs back into the connection log.
 // They are no news, so the event stream and the webhook do not get them.
 func (p *Prepared) logSessions() {
 	g := p.receiver.gateway

@@ -59,7 +59,7 @@ func (s *Sender) Result() Survey { return Survey{s.result.Movable, maps.Clone(s.
 // Offer returns the argument of NewReceiver.
 func (s *Sender) Offer() []byte {
 	table := s.gateway.Sessions
-	return encodeMessage(offer{table.IDLimit(), table.Clock.Next(), uint32(s.forecast.countCandidates())})
+	return encodeMessage(s.gateway.format, offer{table.IDLimit(), table.Clock.Next(), uint32(s.forecast.countCandidates())})
 }
 
 // Freeze returns the next batch, or io.EOF when nothing more can move. The gateway must have stopped accepting. Freeze
@@ -82,7 +82,7 @@ func (s *Sender) Freeze(ctx context.Context) (*Batch, error) {
 			return nil, err
 		}
 		if len(state.Sessions)+len(state.Closings)+len(state.Records) > 0 {
-			b.State, b.Sessions, s.open = encodeMessage(&state), len(b.frozen), b
+			b.State, b.Sessions, s.open = encodeMessage(s.gateway.format, &state), len(b.frozen), b
 			state.wipeKeys()
 			return b, nil
 		}
@@ -123,7 +123,6 @@ func (s *Sender) freezeGroup(b *Batch, state *batchState) error {
 	for i, one := range s.group {
 		described[i] = describeSession(one.ID, one.Info(), g.Listeners[one.Listener].Name)
 		described[i].Returns = g.Evictions.FailedReturns(one)
-		described[i].Username = g.Log.FindUsername(string(one.Key), one.ClientID(), int64(one.Begun))
 	}
 	state.Sessions = described[:0]
 	ran := runOn(s.group[0].Loop(), func() {
@@ -161,6 +160,7 @@ func (s *Sender) freezeSession(one *session.Session, st *sessionState) (fds [2]i
 	if st.Relay, fds, err = one.Freeze(); err != nil {
 		return fds, Ending // its TLS has failed
 	}
+	st.Messages[0], st.Messages[1] = one.Messages()
 	return fds, ""
 }
 

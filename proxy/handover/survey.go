@@ -52,7 +52,8 @@ func (s Survey) countCandidates() int { return s.Movable + s.Staying[Carrying] }
 // selector decides which sessions a successor gets.
 type selector struct {
 	*Gateway
-	kept []bool // by listener
+	kept   []bool // by listener
+	format uint8  // the newest that the successor reads
 }
 
 // surveySessions checks the terms of a successor against the sessions.
@@ -61,14 +62,18 @@ func surveySessions(g *Gateway, encoded []byte) (*selector, Survey, error) {
 	if err := tolerant.Unmarshal(encoded, &t); err != nil {
 		return nil, Survey{}, fmt.Errorf("read terms: %w", err)
 	}
-	if !slices.Contains(t.Versions, formatVersion) {
+	format := uint8(formatVersion)
+	if !slices.Contains(t.Versions, format) {
+		format = oldFormat
+	}
+	if !slices.Contains(t.Versions, format) {
 		return nil, Survey{}, fmt.Errorf("the new program reads the state formats %d, and this one writes %d",
 			t.Versions, formatVersion)
 	}
 	if _, err := g.findLoops(); err != nil {
 		return nil, Survey{}, err
 	}
-	sel := &selector{Gateway: g}
+	sel := &selector{Gateway: g, format: format}
 	for _, l := range g.Listeners {
 		sel.kept = append(sel.kept, slices.Contains(t.Listeners, l))
 	}

@@ -51,6 +51,11 @@ type Info struct {
 	DelayedWill bool   // the device has a will, with a delay
 	// Will recognises a late will of the device's previous connection. An upgrade in place does not hand it over.
 	Will fsm.WillDigest
+
+	Username  string
+	KeepAlive uint16 // seconds; the broker's value if its CONNACK has one
+	// Detailed says that Username, KeepAlive and the message counts are right. Older releases do not hand them over.
+	Detailed bool
 }
 
 // Session is a connected device. There is one for each device, so it holds its Info in a packed form. The exported
@@ -71,8 +76,8 @@ type Session struct {
 	flags    uint8
 	left     bool  // the device or its node has ended the session; guarded by the shard's lock
 	since    int64 // Unix time in nanoseconds
-	table    *Table
-	details  *details // &noDetails for most sessions
+	*profile
+	details *details // &noDetails for most sessions
 	// Sessions with the same key hash form a circular list in the order of ids. The shard's lock guards it.
 	next, prev *Session
 }
@@ -83,6 +88,7 @@ const (
 	flagClean       = 0b00100
 	flagDelayedWill = 0b01000
 	flagOwnClientID = 0b10000 // the client identifier differs from the key
+	flagDetailed    = 0b100000
 )
 
 // details are values that most sessions do not need.
@@ -100,8 +106,11 @@ var noDetails details
 func newSession(t *Table, i *Info) *Session {
 	s := &Session{
 		Key: i.Key, Place: i.Place, Index: i.Index, Begun: i.Begun, Tenant: i.Tenant, Listener: i.Listener,
-		Version: i.Version, flags: uint8(i.Away), since: i.Since.UnixNano(), table: t,
+		Version: i.Version, flags: uint8(i.Away), since: i.Since.UnixNano(), profile: t.findProfile(i),
 		details: &noDetails, Will: i.Will,
+	}
+	if i.Detailed {
+		s.flags |= flagDetailed
 	}
 	d := details{standbyOf: i.StandbyOf, maxPacket: i.MaxPacket}
 	if i.Clean {
@@ -149,3 +158,17 @@ func (s *Session) Away() Away { return Away(s.flags & flagsAway) }
 
 // StandbyOf returns the cluster at whose standby the session is, 0 for none.
 func (s *Session) StandbyOf() fsm.ClusterID { return s.details.standbyOf }
+
+// Username returns the user name of the CONNECT.
+func (s *Session) Username() string {
+	if s.userIsKey {
+		return string(s.Key)
+	}
+	return s.username
+}
+
+// KeepAlive returns the keep alive in seconds, 0 for none.
+func (s *Session) KeepAlive() uint16 { return s.keepAlive }
+
+// Detailed returns [Info.Detailed].
+func (s *Session) Detailed() bool { return s.flags&flagDetailed != 0 }

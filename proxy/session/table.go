@@ -40,9 +40,10 @@ type Table struct {
 	watcher   atomic.Pointer[Watcher]
 	ended     func(*Session, relay.Stats, *Ending)
 	total     atomic.Int64
-	connected atomic.Int64  // of these, sessions whose device has not left
-	keyless   atomic.Uint32 // spreads sessions without a key over the shards
-	skipped   uint64        // see SkipIDs
+	connected atomic.Int64                 // of these, sessions whose device has not left
+	keyless   atomic.Uint32                // spreads sessions without a key over the shards
+	skipped   uint64                       // see SkipIDs
+	profiles  [256]atomic.Pointer[profile] // recently used ones, by hash
 	shards    [1 << shardBits]shard
 }
 

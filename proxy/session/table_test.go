@@ -232,6 +232,7 @@ func TestSessionsAreSmall(t *testing.T) {
 	before := liveBytes()
 	for i := range sessions {
 		info := Info{Key: fsm.DeviceKey(fmt.Sprintf("plant-%07d-device-m0417", i)), Place: Place{1, fsm.NodeID(i % 3)}}
+		info.Username, info.KeepAlive = fmt.Sprint([]any{info.Key, "acme"}[i%2]), 60
 		info.ClientID = string(info.Key)
 		s := addFrom(r, info, netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)}), 4711))
 		all = append(all, s)

@@ -180,7 +180,7 @@ func (b *browser) until(what string, found func(text string) bool) {
 // find has the browser name an element by what people read: a button, link, field or summary. The last one counts, because a dialog is behind the page.
 const find = `(name => {
 	const text = e => (e.getAttribute('aria-label') || e.innerText || '').trim().replaceAll(/[\u202f\u00a0]/g, ' ')
-	const all = [...document.querySelectorAll('button, a, summary')].filter(e => e.checkVisibility() && text(e) === name)
+	const all = [...document.querySelectorAll('button, a, summary, input[aria-label]')].filter(e => e.checkVisibility() && text(e) === name)
 	const fields = [...document.querySelectorAll('label')].filter(e => e.checkVisibility() && text(e) === name).map(e => e.control)
 	return [...all, ...fields].at(-1)
 })(%s)`

@@ -98,7 +98,7 @@ func TestSearch(t *testing.T) {
 		t.Run(w.name, func(t *testing.T) {
 			b := newBrowser(t, s.ctx, s.fleet.Gateways()[0].URL(), w)
 			b.open("/devices")
-			b.sees("500 devices and more")
+			b.sees("50 000 devices, 500 loaded", "meter-00000")
 			// A hundred pages take longer than one look on a busy machine.
 			if err := harness.Eventually(s.ctx, "the end of the list", func() (bool, string) {
 				rows, err := chromedp.Run(b.ctx, chromedp.Evaluate[int](`scrollTo(0, document.body.scrollHeight), document.querySelectorAll('[role=row]').length`))
@@ -114,7 +114,7 @@ func TestSearch(t *testing.T) {
 			if at := b.address(); !strings.HasSuffix(at, "/devices?q=4711") {
 				t.Errorf("the address is %s", at)
 			}
-			b.presses(kb.Tab + kb.Tab + kb.Tab + kb.ArrowDown + kb.Enter)
+			b.presses(strings.Repeat(kb.Tab, 6) + kb.ArrowDown + kb.Enter)
 			b.sees("Where it belongs")
 			b.do("go back", chromedp.NavigateBack())
 			b.sees("15 devices")

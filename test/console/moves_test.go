@@ -127,9 +127,9 @@ func TestMoveAndBack(t *testing.T) {
 			if m := moved(b); m.State != "paused" || m.Progress.Moved == devices {
 				t.Errorf("after the pause: %+v", m)
 			}
-			b.clicks("Go on")
+			b.clicks("Resume")
 			// The devices are imported, which is a finding for those that no earlier move has taken.
-			const confirm = "Go on all the same"
+			const confirm = "Resume all the same"
 			b.until("the move or its finding", func(text string) bool {
 				return strings.Contains(text, "running") || strings.Contains(text, confirm)
 			})

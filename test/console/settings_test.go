@@ -53,7 +53,7 @@ func TestSettings(t *testing.T) {
 			})
 			b.clicks("Stop ending sessions")
 			b.sees("devices that were moved or blocked stay connected")
-			b.clicks("Go on ending sessions")
+			b.clicks("Resume ending sessions")
 			b.seesNot("devices that were moved or blocked stay connected")
 			b.harmless()
 
@@ -105,7 +105,7 @@ func TestChangeCluster(t *testing.T) {
 			b.open("/clusters/west")
 			b.clicks("Change")
 			b.chooses("Connections to the nodes", "TLS")
-			b.types("Authority of the nodes", "/etc/ca.pem")
+			b.types("CA of the nodes", "/etc/ca.pem")
 			b.clicks("Change")
 			b.sees("Must be a reference to PEM certificates")
 			b.chooses("Connections to the nodes", "plain TCP")

@@ -145,7 +145,7 @@ func (b *browser) ranksSessions(w window) {
 	b.seesFirstRows("Sessions", "meter-103-2", "meter-103-3", "meter-104-1")
 	b.sees("B/s in 55 sessions")
 	b.inspects(w, "sessions")
-	b.chooses("Traffic", "since connecting")
+	b.chooses("Traffic", "total")
 	b.seesFirstRows("Sessions", "meter-101-1", "meter-103-2")
 	b.sees("10 MB")
 	b.chooses("Cluster", "site-104")

@@ -79,6 +79,7 @@ export function longTable({ label, columns, more = () => {} }) {
       element.setAttribute('aria-rowcount', rows.length + 1)
       later()
     },
+    get rows() { return rows },
     get length() { return rows.length },
     // end lets go of the window. Pages call it when they are left.
     end() {

@@ -2,16 +2,16 @@
 import { h, replace } from '../dom.js'
 import { Problem, url } from '../api.js'
 import { deviceName, number, time } from '../format.js'
-import { ask } from '../form.js'
+import { ask, form } from '../form.js'
 import { go } from '../main.js'
-import { at, button, facts, head, notice, section, status, table } from '../ui.js'
+import { at, button, facts, head, notice, section, sentence, status, table } from '../ui.js'
 import { failureColumns, failuresTitle, showReach, showState } from './applications.js'
 
 /** @typedef {import('./applications.js').Application} Application */
 
 /** @type {{name: string, kind?: string, cell: (leg: import('./applications.js').Leg) => unknown}[]} */
 const columns = [
-  { name: 'Cluster or node', cell: leg => h('a', { href: at`/clusters/${leg.name.split('/')[0]}` }, leg.name) },
+  { name: 'Leg', cell: leg => h('a', { href: at`/clusters/${leg.name.split('/')[0]}` }, leg.name) },
   {
     name: 'State',
     cell: leg => leg.problem ? status('bad', 'missing')
@@ -40,7 +40,7 @@ export async function open(page, { application: id }) {
   page.element.append(head(name, {
     note: h('a', { href: at`/applications` }, 'All applications'),
     actions: [button('Remove', askToRemove, { role: 'operate' })],
-  }), body)
+  }), body, showCheck(page, here))
   await page.every(3, async () => {
     try {
       replace(body, showDetails(await page.get(here)))
@@ -49,6 +49,24 @@ export async function open(page, { application: id }) {
       replace(body, h('p', status('off', 'The application has left, and has no stored session.')))
     }
   })
+}
+
+/**
+ * @param {import('./applications.js').Page} page
+ * @param {string} path of the application
+ */
+function showCheck(page, path) {
+  const result = h('div', { 'aria-live': 'polite' }), kinds = { ok: 'ok', failed: 'bad', unknown: 'warn' }
+  return section('Would it get a device’s message?', form({
+    row: true, action: 'Check', kind: '',
+    fields: [{ name: 'device', label: 'Device', at: 'query.device', required: true }, { name: 'topic', label: 'Topic', at: 'query.topic' }],
+    async submit(/** @type {Record<string, string>} */ query) {
+      replace(result)
+      /** @type {{checks: {result: keyof kinds, detail: string}[]}} */
+      const { checks } = await page.get(`${path}?${new URLSearchParams(query)}`)
+      replace(result, checks.map(c => h('p', status(kinds[c.result], deviceName(sentence(c.detail))))))
+    },
+  }), result)
 }
 
 /** @param {Application} a */
@@ -67,7 +85,8 @@ function showDetails(a) {
       ['Refused', c?.refused ? `${number(c.refused)}, the last one: ${c.last_refusal}` : null],
       ['Filters', showFilters(a)],
     ])),
-    (a.connection || a.persistent) && section('Brokers', table('Brokers', columns, a.legs || [])),
+    (a.connection || a.persistent) && section('Legs',
+      h('p', { class: 'muted' }, 'A leg is the application’s connection to one cluster or node.'), table('Legs', columns, a.legs || [])),
   ]
 }
 
@@ -75,6 +94,6 @@ function showDetails(a) {
 function showFilters(a) {
   const shown = (a.filters || []).slice(0, 100), more = a.filter_count - shown.length
   if (a.filter_count === 0) return 'none'
-  return [shown.map(filter => h('div', h('code', filter))),
+  return [shown.map(filter => h('div', h('code', deviceName(filter)))),
     more > 0 && h('p', { class: 'muted' }, `And ${number(more)} more; turnout application show --all-filters lists them.`)]
 }

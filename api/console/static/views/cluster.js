@@ -16,17 +16,19 @@ export async function open(page, { cluster: name }) {
   const here = url`/v1/clusters/${name}`
   const nodes = h('div'), problems = h('div'), settings = h('div'), stop = watchStopCheck(page, here)
   const pageOf = node => at`/clusters/${name}/nodes/${node.name}`
+  const adopt = button('Adopt clients', () => askAdoption(name, load), { role: 'admin' })
   page.element.append(head(name, { note: h('a', { href: at`/clusters` }, 'All clusters'), actions: [
     button('Busiest sessions', () => go(at`/sessions?cluster=${name}`)),
     button('Move devices', () => go(at`/moves/new` + '?from=' + encodeURIComponent(name)), { role: 'operate' }),
     button('Rebalance', () => go(at`/moves/new` + '?kind=rebalance&from=' + encodeURIComponent(name)), { role: 'operate' }),
-    button('Adopt clients', () => askAdoption(name, load), { role: 'admin' }),
+    adopt,
     button('Change', change, { role: 'admin' }),
     button('Remove', remove, { role: 'admin' }),
   ] }), problems, section('Nodes', nodes), stop.element, section('Settings', settings))
 
   async function load() {
     const [cluster, list, failures, counts] = await Promise.all([page.get(here), page.get(here + '/nodes'), page.get(here + '/failures'), page.get('/v1/sessions:count')])
+    if (!products[cluster.spec.driver]) adopt?.remove() // only a management API lists clients
     const isWell = n => ['ok', 'busy'].includes(describeState(n, failures.items)[0])
     stop.update([cluster.version, cluster.devices > 0, list.items.map(n => n.name), counts.partial,
       counts.nodes.some(n => n.cluster === name && n.sessions > 0)])

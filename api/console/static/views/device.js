@@ -1,12 +1,14 @@
 // One device: where it belongs and why, where it is connected, and what happened to it.
 import { h, replace } from '../dom.js'
-import { call, can, url } from '../api.js'
-import { ago, bytes, deviceName, nodeName, number, time, words } from '../format.js'
+import { call, can, url, user } from '../api.js'
+import { ago, deviceName, nodeName, number, time, words } from '../format.js'
 import { act, ask } from '../form.js'
 import { follow } from '../live.js'
 import { at, button, facts, head, notice, partial, section, sentence, status, table } from '../ui.js'
 import { cause, remedy } from '../words.js'
 import { values } from './changes.js'
+import { askCommand } from './command.js'
+import { showSession } from './session.js'
 
 const closing = { name: 'close', label: 'If it is connected elsewhere now', type: 'select', at: 'body.close', options: [
   { value: 'next_connect', label: 'leave it there until it connects again' },
@@ -17,38 +19,37 @@ const closing = { name: 'close', label: 'If it is connected elsewhere now', type
 export async function open(page, { key }) {
   const here = url`/v1/devices/${key}`
   const summary = h('div', { class: 'summary' }), actions = h('div', { class: 'actions' }), record = h('div'), session = h('div'), history = h('div'), route = h('div'), changes = h('div')
-  page.element.append(head(deviceName(key), { note: h('a', { href: at`/devices` }, 'All devices') }), summary, actions,
-    h('div', { class: 'columns' }, section('Where it belongs', record, route), section('Connected now', session)), section('History', history), section('Changes by operators', changes))
+  const reply = h('section', { hidden: true, 'aria-live': 'polite' })
+  page.element.append(head(deviceName(key), { note: h('a', { href: at`/devices` }, 'All devices') }), summary, actions, reply,
+    h('div', { class: 'columns' }, section('Where it belongs', record, route), section('Connected now', session)), section('Log', history), user.clusters ? '' : section('Changes by operators', changes))
   let device = null
 
   async function load() {
     const [found, explained, live, log, done] = await Promise.all([
       page.get(here).catch(error => { if (error.status === 404) return null; throw error }),
-      page.get(here + '/route'), page.get(here + '/session'), page.get('/v1/connections', { device: key, limit: 200 }), page.get('/v1/changes', { device: key, limit: 20 }),
+      page.get(here + '/route'), page.get(here + '/session'), page.get('/v1/connections', { device: key, limit: 200 }),
+      user.clusters ? { items: [] } : page.get('/v1/changes', { device: key, limit: 20 }),
     ])
     device = found
     const last = log.items[0]
     replace(summary, verdict(explained, live, last))
     replace(record, device ? facts([
-      ['Cluster', device.cluster ? h('a', { href: at`/clusters/${device.cluster}` }, device.cluster) : 'none'], ['Chosen by', { assigned: 'an operator', placed: 'the policy, a rule, a move or an adoption' }[device.origin]],
-      ['Pinned to', device.pin && nodeName(device.pin) + (device.pin_strict ? ', and no other node' : '')], ['Returns to', device.binding && nodeName(device.binding)],
+      ['Cluster', device.cluster && !user.clusters ? h('a', { href: at`/clusters/${device.cluster}` }, device.cluster) : device.cluster || 'none'], ['Origin', { assigned: 'assigned by an operator', placed: 'placed by the policy, a rule, a move or an adoption' }[device.origin]],
+      ['Pin', device.pin && nodeName(device.pin) + (device.pin_strict ? ', and no other node' : '')], ['Binding', device.binding && nodeName(device.binding)],
       ['Other tenants with this key', device.shared?.others.map(o => o.cluster + (o.rule ? ` (rule ${o.rule})` : '')).join(', ')],
       ['Last moved by', device.moves?.items.length ? describeMove(device.moves.items[0]) : null],
-      ['Last confirmed', device.seen_days_ago === undefined ? null : device.seen_days_ago === 0 ? 'today' : number(device.seen_days_ago) + ' days ago'],
+      ['Seen', device.seen_days_ago === undefined ? null : device.seen_days_ago === 0 ? 'today' : number(device.seen_days_ago) + ' days ago'],
     ]) : null)
     replace(route, h('p', explained.steps.filter(s => !s.startsWith('Try ')).join(' ')), explained.nodes.length ? table('Nodes in the order in which they are tried', [
       { name: 'Try', cell: n => explained.nodes.indexOf(n) + 1 }, { name: 'Node', cell: n => n.name },
       { name: 'State', cell: n => n.problem ? status('bad', n.problem) : n.draining ? status('busy', 'draining') : status(n.state === 'up' ? 'ok' : 'bad', n.state) },
-      { name: 'Why', cell: n => ({ pin: 'pinned', binding: 'it was there before', ring: 'next on the hash ring', rule: 'named by the rule' })[n.reason] || n.reason },
+      { name: 'Why', cell: n => ({ pin: 'pinned', binding: 'binding: it was there before', ring: 'next on the hash ring', rule: 'named by the rule' })[n.reason] || n.reason },
     ], explained.nodes) : null)
-    replace(session, live.items.length === 0 ? partial(live) || h('p', { class: 'muted' }, 'It is not connected.') : live.items.map(s => facts([
-      ['Node', `${nodeName(s.node)} of ${s.cluster}`], ['Gateway', s.gateway_name || s.gateway], ['Since', time(s.since)], ['From', `${s.remote}, listener ${s.listener}`],
-      ['MQTT', s.protocol], ['Client ID', s.client_id === key ? null : s.client_id], ['Sent', bytes(s.from_device)], ['Received', bytes(s.to_device)],
-    ])))
-    replace(history, table('History', [
+    replace(session, live.items.length === 0 ? partial(live) || h('p', { class: 'muted' }, 'It is not connected.') : [partial(live), live.items.map(showSession)])
+    replace(history, table('Log', [
       { name: 'Time', cell: c => time(c.last) }, { name: 'Event', cell: event }, { name: 'Why', kind: 'text', cell: c => cause(c) || '–' },
       { name: 'Node', cell: c => c.node || '–' }, { name: 'Gateway', cell: c => c.gateway_name || c.gateway }, { name: 'From', cell: c => c.remote },
-    ], log.items, ['The gateways remember nothing of it. A device that fails before it sends its name, for example because of its certificate, is among the ', h('a', { href: at`/refusals` + '?reason=tls_handshake' }, 'refusals without a name'), '.']))
+    ], log.items, user.clusters ? 'The gateways remember nothing of it.' : ['The gateways remember nothing of it. A device that fails before it sends its name, for example because of its certificate, is among the ', h('a', { href: at`/refusals` + '?reason=tls_handshake' }, 'refusals without a name'), '.']))
     replace(changes, table('Changes', [
       { name: 'Time', cell: c => time(c.time) }, { name: 'Who', cell: c => c.by || c.from || '–' }, { name: 'What', cell: describeOperation },
       { name: 'Values', kind: 'text', cell: values },
@@ -67,9 +68,9 @@ export async function open(page, { key }) {
     return [
       button('Assign', assign, { role: 'operate', kind: device?.cluster ? '' : 'primary' }),
       device?.cluster ? button('Pin', pin, { role: 'operate' }) : null,
-      device?.blocked ? button('Unblock', unblock, { role: 'operate' }) : button('Block', block, { role: 'operate' }),
-      connected ? button('Disconnect', disconnect, { role: 'operate' }) : null,
-      device?.cluster || connected ? button('Send command', command, { role: 'operate' }) : null,
+      device?.blocked ? button('Unblock', unblock, { role: 'operate-devices' }) : button('Block', block, { role: 'operate-devices' }),
+      connected ? button('Disconnect', disconnect, { role: 'operate-devices' }) : null,
+      device?.cluster || connected ? button('Send command', () => askCommand(key, reply), { role: 'operate-devices' }) : null,
       device ? button('Remove record', remove, { role: 'operate' }) : null,
     ]
   }
@@ -120,23 +121,6 @@ export async function open(page, { key }) {
     })
   }
 
-  function command() {
-    const outcomes = { dispatched: ['ok', 'Delivered to the device’s session'], accepted: ['ok', 'The broker took it'], retained: ['ok', 'The broker keeps it until the device subscribes'], no_subscriber: ['warn', 'Nobody subscribed to the topic'], offline: ['warn', 'The device is offline'], rejected: ['bad', 'Refused'], unknown: ['warn', 'The outcome is not known'] }
-    ask({
-      title: `Send a command to ${key}`, action: 'Send', fields: [
-        { name: 'payload', label: 'Payload', type: 'textarea', rows: 5 },
-        { name: 'subtopic', label: 'Subtopic', hint: 'Levels below the device’s own topic, such as config. Empty: the cluster’s command topic.' },
-        { name: 'retain', label: 'Retain', type: 'checkbox', hint: 'The broker keeps the command for a device that subscribes later. An empty payload deletes it.' },
-      ],
-      async submit(v) {
-        const done = await call('POST', here + '/commands', { body: { payload: v.payload, subtopic: v.subtopic || undefined, retain: v.retain || undefined } })
-        const [kind, text] = outcomes[done.outcome] || ['off', words(done.outcome)]
-        if (kind !== 'ok') throw new Error(text + (done.detail ? ': ' + done.detail : ''))
-        notice(v.retain && !v.payload ? 'The retained command is deleted' : text)
-      },
-    })
-  }
-
   function remove() {
     ask({
       title: `Remove the record of ${key}`, text: 'Its assignment, pin and block are forgotten. When it connects again, it is treated like a new device.', action: 'Remove', kind: 'danger',
@@ -147,7 +131,7 @@ export async function open(page, { key }) {
 
   follow({ device: key, type: 'refused,connected,ended,change' }, page.soon(load, 300))
   await page.every(15, load)
-  if (!can('operate')) actions.remove()
+  if (!can('operate-devices')) actions.remove()
 }
 
 // describeOperation names a change, and links to its move if it has one.

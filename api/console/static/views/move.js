@@ -35,8 +35,8 @@ export async function open(page, { move: id }) {
     ], late.items), late.more ? h('p', { class: 'muted' }, 'There are more.') : null) : null)
     const runs = ['running', 'waiting'].includes(m.state), halted = ['paused', 'stopped'].includes(m.state)
     replace(actions,
-      runs ? button('Pause', () => act(change('pause', 'Pause', 'Paused')), { role: 'operate' }) : null, halted ? button('Go on', () => act(resume), { role: 'operate', kind: 'primary' }) : null,
-      !halted && m.reason?.endsWith(forceAdvice) ? button('Go on', () => ask(resume), { role: 'operate' }) : null,
+      runs ? button('Pause', () => act(change('pause', 'Pause', 'Paused')), { role: 'operate' }) : null, halted ? button('Resume', () => act(resume), { role: 'operate', kind: 'primary' }) : null,
+      !halted && m.reason?.endsWith(forceAdvice) ? button('Resume', () => ask(resume), { role: 'operate' }) : null,
       runs || halted ? button('Cancel', () => ask(cancel), { role: 'operate' }) : null,
       (p.moved || p.unconfirmed) && !m.state.startsWith('revert') && !(halted && m.reverting) ? button('Revert', () => ask(revert), { role: 'operate' }) : null)
   }
@@ -50,7 +50,7 @@ export async function open(page, { move: id }) {
   }
 
   const forcible = { fields: [forceField], early: true }
-  const resume = { ...change('resume', 'Go on', 'The move goes on'), ...forcible, title: 'Go on with this move' }
+  const resume = { ...change('resume', 'Resume', 'The move goes on'), ...forcible, title: 'Resume this move' }
   const revert = { ...change('revert', 'Revert', 'The devices return'), ...forcible, kind: 'danger',
     text: 'All devices of this move return, except those that somebody has changed since.' }
   const cancel = { ...change('cancel', 'Cancel', 'Cancelled'), action: 'Cancel the move', cancelLabel: 'Keep the move', kind: 'danger',

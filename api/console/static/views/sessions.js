@@ -8,8 +8,9 @@ import { at, deviceLink, head, partial, problem, status } from '../ui.js'
 
 /**
  * @typedef {{key: string, client_id: string, cluster: string, node?: object, gateway: string, gateway_name?: string,
- *   remote: string, since: string, traffic: number, traffic_from_device: number, traffic_to_device: number}} Session
- * @typedef {Session & {unit: string, percent: number}} Row
+ *   remote: string, since: string, traffic: number, traffic_from_device: number, traffic_to_device: number,
+ *   refused?: number}} Session
+ * @typedef {Session & {format: (n: number) => string, percent: number}} Row
  * @typedef {{items: Session[], window_seconds: number, sessions: number, traffic: number, missing?: string[],
  *   outdated?: string[]}} Ranking
  */
@@ -22,14 +23,25 @@ const columns = [
     s.client_id !== s.key && h('p', { class: 'muted key' }, deviceName(s.client_id))] },
   { name: 'Share', kind: 'short', cell: s => h('div', { class: 'bar share' },
     h('progress', { max: 100, value: s.percent, 'aria-hidden': 'true' }), `${s.percent.toFixed(1)} %`) },
-  { name: 'Sent', kind: 'number', sortKey: s => s.traffic_from_device,
-    cell: s => bytes(s.traffic_from_device) + s.unit },
-  { name: 'Received', kind: 'number', sortKey: s => s.traffic_to_device,
-    cell: s => bytes(s.traffic_to_device) + s.unit },
-  { name: 'Cluster', sortKey: s => s.cluster, cell: s => h('a', { href: at`/clusters/${s.cluster}` }, s.cluster) },
+  { name: 'In', kind: 'number', sortKey: s => s.traffic_from_device,
+    cell: s => s.format(s.traffic_from_device) },
+  { name: 'Out', kind: 'number', sortKey: s => s.traffic_to_device,
+    cell: s => s.format(s.traffic_to_device) },
+  { name: 'Cluster', sortKey: s => s.cluster,
+    cell: s => s.cluster ? h('a', { href: at`/clusters/${s.cluster}` }, s.cluster) : '–' },
   { name: 'Node', kind: 'wide', cell: s => nodeName(s.node) },
   { name: 'Gateway', kind: 'wide', cell: s => s.gateway_name || s.gateway },
   { name: 'Since', kind: 'wide', sortKey: s => Date.parse(s.since), cell: s => time(s.since) },
+]
+
+/** @type {typeof columns} */
+const connectColumns = [
+  ...columns.slice(0, 2),
+  { name: 'Connects', kind: 'number', sortKey: s => s.traffic, cell: s => s.format(s.traffic) },
+  { name: 'Refused', kind: 'number', sortKey: s => s.refused || 0, cell: s => s.format(s.refused || 0) },
+  ...columns.filter(c => c.name === 'Cluster'),
+  { name: 'Remote', kind: 'wide', cell: s => s.remote },
+  { name: 'Last', kind: 'wide', sortKey: s => Date.parse(s.since), cell: s => time(s.since) },
 ]
 
 /** @param {import('../controls.js').Page} page */
@@ -38,19 +50,22 @@ export async function open(page) {
   const [clusters, gateways] = await Promise.all([page.get('/v1/clusters'), page.get('/v1/gateways')])
   for (const { items } of [clusters, gateways]) items.sort((a, b) => compareNames(a.name, b.name))
   const gatewayNames = gateways.items.map(g => [g.id, g.name])
+  const direction = selectParameter(page, 'by', [['both', 'both'], ['from_device', 'in'], ['to_device', 'out']])
   const fields = Object.entries({
-    Traffic: selectParameter(page, 'window', [['2s', 'now'], ['20s', 'over 20 seconds'], ['0s', 'since connecting']]),
-    Direction: selectParameter(page, 'by', [['both', 'both'], ['from_device', 'sent'], ['to_device', 'received']]),
+    Count: selectParameter(page, 'count', [['', 'bytes'], ['messages', 'messages'], ['connects', 'connects']]),
+    Traffic: selectParameter(page, 'window', [['2s', 'now'], ['20s', 'over 20 seconds'], ['0s', 'total']]),
+    Direction: direction,
     Cluster: selectParameter(page, 'cluster', [['', 'all clusters'], ...clusters.items.map(c => [c.name, c.name])]),
     Gateway: selectParameter(page, 'gateway', [['', 'all gateways'], ...gatewayNames]),
   })
   const paused = h('input', { type: 'checkbox', id: 'paused' }), summary = h('div', { class: 'browse' })
-  const list = browseTable(page, {
-    label: 'Sessions', columns, order: 'Busiest first', hint: `Among the ${limit} busiest`,
-    empty: 'No session had traffic in this time.',
+  const [sessions, connects] = [columns, connectColumns].map(shown => browseTable(page, {
+    label: 'Sessions', columns: shown, order: 'Busiest first', hint: `Among the ${limit} busiest`,
+    empty: shown === columns ? 'No session had traffic in this time.' : 'No device connected in this time.',
     searchText: s => [s.key, s.client_id, s.cluster, nodeName(s.node), s.gateway_name, s.remote],
-  })
-  page.element.append(head('Sessions', { note: 'The connected devices with the most traffic.',
+  }))
+  let list = sessions
+  page.element.append(head('Sessions', { note: 'The busiest devices. In is from the device, and out is to it.',
     actions: [h('div', { class: 'field check' }, paused, h('label', { for: 'paused' }, 'Pause'))] }),
   h('div', { class: 'filters' }, fields.map(([label, select]) => labelField(label, select, 'half'))),
   summary, list.element)
@@ -63,6 +78,10 @@ export async function open(page) {
     if (!changed && (measuring || paused.checked)) return
     if (changed) {
       replace(summary, status('busy', 'Measuring…'))
+      direction.disabled = query.count === 'connects'
+      const next = direction.disabled ? connects : sessions
+      if (next !== list) list.element.replaceWith(next.element)
+      list = next
       list.element.hidden = true
     }
     asked = JSON.stringify(query)
@@ -76,10 +95,13 @@ export async function open(page) {
     if (ranking instanceof Error) return replace(summary, problem(ranking))
     if (paused.checked && !changed) return
     const unit = ranking.window_seconds ? '/s' : ''
+    const format = (/** @type {number} */ n) => (query.count ? number(n) : bytes(n)) + unit
+    const sum = query.count ? count(ranking.traffic, query.count.slice(0, -1)) + unit : format(ranking.traffic)
     replace(summary, warnIncomplete(ranking, Object.fromEntries(gatewayNames)),
-      h('p', h('b', bytes(ranking.traffic) + unit), ` in ${count(ranking.sessions, 'session')}`,
+      h('p', h('b', sum),
+        list === connects ? ` by ${count(ranking.sessions, 'device')}` : ` in ${count(ranking.sessions, 'session')}`,
         unit && `, measured for ${number(ranking.window_seconds)} seconds`))
-    list.update(ranking.items.map(s => ({ ...s, unit, percent: 100 * s.traffic / ranking.traffic })))
+    list.update(ranking.items.map(s => ({ ...s, format, percent: 100 * s.traffic / ranking.traffic })))
   })
 }
 

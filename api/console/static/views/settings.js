@@ -30,7 +30,7 @@ export async function open(page) {
     replace(closing, c.stopped ? h('p', status('warn', 'Stopped: devices that were moved or blocked stay connected')) : null,
       facts([['At most', `${number(c.per_second)} a second, after a move, a block or a drain`]]),
       h('div', { class: 'actions' }, button('Change', () => changeRate(c, settings.version), { role: 'admin', label: 'Change the rate' }),
-        button(c.stopped ? 'Go on' : 'Stop', () => stop(!c.stopped), { role: 'admin', label: c.stopped ? 'Go on ending sessions' : 'Stop ending sessions' })))
+        button(c.stopped ? 'Resume' : 'Stop', () => stop(!c.stopped), { role: 'admin', label: c.stopped ? 'Resume ending sessions' : 'Stop ending sessions' })))
     replace(expiry, facts([['Forgotten', e.never ? 'never' : `after ${count(e.days, 'day')} without a session, unless an operator assigned, pinned or blocked them`], ['At most', e.never ? null : `${number(e.per_day)} a day`]]),
       button('Change', () => changeExpiry(e, settings.version), { role: 'admin', label: 'Change the expiry' }))
     const { device_topics: templates, other_topics: other } = settings.topics
@@ -86,7 +86,7 @@ export async function open(page) {
   }
 
   const stop = stopped => act({
-    title: stopped ? 'Stop ending sessions' : 'Go on ending sessions', action: stopped ? 'Stop' : 'Go on',
+    title: stopped ? 'Stop ending sessions' : 'Resume ending sessions', action: stopped ? 'Stop' : 'Resume',
     request: () => patch({ closing: { stopped } }),
     submit: () => finish(stopped ? 'No session is ended' : 'Sessions are ended again'),
   })
