@@ -42,6 +42,8 @@ type Options struct {
 	Connections ConnectionLog
 	// Events may be nil: then streams of events are empty.
 	Events Events
+	// Tracer may be nil: then traces are empty.
+	Tracer Tracer
 	// Series may be nil: then there is no history of key figures.
 	Series Series
 	// Activity may be nil: then there is no ranking of sessions and no presence of devices.
@@ -107,6 +109,7 @@ type API struct {
 	sortedLists     chan struct{} // one for each sorted list of devices that is being made
 	commandBatches  chan struct{} // one for each batch of commands
 	eventStreams    chan struct{} // one for each stream of events
+	traces          runningTraces
 	life            context.Context
 	endStreams      context.CancelFunc // ends life, and so the streams of events
 	lists           chan struct{}      // one for each CSV list that may be kept at once
@@ -206,6 +209,7 @@ func (a *API) routes() error {
 	a.registerStoredSessions()
 	a.registerConnections()
 	a.registerEvents()
+	a.registerTrace()
 	a.registerSeries()
 	a.registerSettings()
 	a.registerChanges()

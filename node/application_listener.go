@@ -18,6 +18,7 @@ func (n *Node) newApplicationServer(o Options) (*application.Server, error) {
 		MaxConnectBytes: c.MaxConnectBytes, Listen: n.upgrader.applicationGate.Wrap(o.Listen),
 		Detached: n.peer.Detached, NoteRetained: n.ledger.NoteRetained, IsDeserted: n.applications.IsDeserted,
 		Logger:     o.Logger.With("part", "applications"),
+		Traces:     n.gateway.Traces(),
 		Registerer: o.Registerer,
 	})
 }

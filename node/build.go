@@ -17,6 +17,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/internal/duty"
 	"github.com/turnout-mqtt/turnout/node/internal/legacy"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
+	"github.com/turnout-mqtt/turnout/node/internal/tracing"
 	"github.com/turnout-mqtt/turnout/node/moves"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/registry"
@@ -185,7 +186,7 @@ func (n *Node) buildCommands(_ Options, mux rpc.Mux) error {
 	return nil
 }
 
-func (n *Node) buildAPI(o Options, _ rpc.Mux) (err error) {
+func (n *Node) buildAPI(o Options, mux rpc.Mux) (err error) {
 	n.api, err = api.New(api.Options{
 		Config: n.config.API, DataDir: n.config.DataDir, Listen: n.upgrader.apiGate.Wrap(o.Listen), Ready: n.ready,
 		Logger: n.partLogger("api"), Audit: n.partLogger("audit"), Registerer: o.Registerer, Gatherer: o.Gatherer,
@@ -200,6 +201,7 @@ func (n *Node) buildAPI(o Options, _ rpc.Mux) (err error) {
 
 		Assessor: n.assessor, Adopter: n.newAdopter(), ClusterChecker: checker{upstream.NewChecker(n.guard), n.newTrial()},
 		ShareTrial:     shareTrial{n.newTrial()},
+		Tracer:         tracing.New(&rpc.Gateways{Tables: n.tables, Asker: n.peer}, n.gateway.Traces(), mux),
 		SharedTopics:   n.sharing,
 		StoredSessions: storedSessions{commander: n.commander, tables: n.tables, locator: n.locator},
 	})

@@ -88,6 +88,7 @@ func (o *outgoing) handOver(ctx context.Context) error {
 		n.upgrader.apiGate.Pause() // only now, so that a load balancer always gets an answer
 	}
 	n.api.SetKeepAlives(false)
+	n.api.EndTraces()
 
 	o.logPhase("sessions")
 	if err := o.sendSessions(ctx, sender); err != nil {

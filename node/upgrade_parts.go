@@ -29,7 +29,11 @@ func (n *Node) buildTransit(_ Options, mux rpc.Mux) error {
 	t.Announce, t.Yield, t.Logger = n.announceHandOver, n.disconnectApplications, n.log.With("part", "upgrade")
 	sessions := n.gateway.SessionTable()
 	sessions.NoteAdopted = func(s *session.Session) { n.router.Strays.NoteSession(s); n.directory.NoteAdopted(s) }
-	sessions.NoteInherited = func(s *session.Session) { n.fleet.NoteMoved(); n.directory.NoteInherited(s) }
+	sessions.NoteInherited = func(s *session.Session) {
+		n.fleet.NoteMoved()
+		n.directory.NoteInherited(s)
+		n.gateway.TraceSession(s)
+	}
 	sessions.NoteReleased = func(s *session.Session) { n.fleet.NoteMoved(); n.directory.NoteReleased(s) }
 	return nil
 }

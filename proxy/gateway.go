@@ -21,6 +21,7 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/event"
 	"github.com/turnout-mqtt/turnout/proxy/evict"
 	"github.com/turnout-mqtt/turnout/proxy/health"
+	"github.com/turnout-mqtt/turnout/proxy/internal/trace"
 	"github.com/turnout-mqtt/turnout/proxy/listen"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
 	"github.com/turnout-mqtt/turnout/proxy/route"
@@ -90,6 +91,7 @@ type Gateway struct {
 	begun       chan []Begun // sessions that the other gateways have yet to be told of
 	connections *connlog.Log // nil: there is none
 	notes       noteQueue
+	traces      trace.Hub
 	elsewhere   func([]Begun) // may be nil
 	events      *event.Group
 	engine      atomic.Value // the event.Engine of events
@@ -171,6 +173,7 @@ func New(cfg Config, o Options) (*Gateway, error) {
 	g.newDevices = budget.LimitNewDevices(o.Tables.DevicesIn)
 	g.loads, g.registry = &clusterLoads{full: g.newDevices.Full}, o.Registry
 	g.sessions = session.NewTable(g.sessionEnded)
+	g.traces.AttachSessions = g.attachSessions
 	g.sessions.NoteLeft = g.noteLeft
 	g.seen = newSeenWriter(o.Tables, g.sessions, o.Proposer, o.Logger, m.seen)
 	g.bindings.everywhere, g.ruleBinds.everywhere = o.Everywhere, o.Everywhere

@@ -12,6 +12,7 @@ import (
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 	"github.com/turnout-mqtt/turnout/proxy/event"
+	"github.com/turnout-mqtt/turnout/proxy/internal/trace"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 	"github.com/turnout-mqtt/turnout/proxy/proxyheader"
 	"github.com/turnout-mqtt/turnout/proxy/route"
@@ -88,6 +89,7 @@ type pendingConn struct {
 	lastRefusal []byte // the last CONNACK in which a node said that it cannot serve
 
 	framer mqtt.Framer // follows what the device sends in stageAuth
+	trace  *trace.Conn // nil unless a trace wanted the connection
 
 	tries []connlog.Try // nodes that did not accept the device
 	why   string        // details of a refusal before there was a node to ask
@@ -269,6 +271,7 @@ func (p *pendingConn) finish(res result) {
 		p.logEnd(res)
 	}
 	p.noteRefusal(res)
+	p.traceRefusal(nil, res)
 	p.reportRefusal(res)
 	p.dev.Close()
 	p.done(res)

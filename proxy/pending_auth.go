@@ -6,6 +6,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/proxy/event"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+	"github.com/turnout-mqtt/turnout/proxy/relay"
 )
 
 // authBytes is how much a connection reads from one side in a row during authentication before other connections get their turn.
@@ -20,6 +21,7 @@ func (p *pendingConn) authenticate() {
 	u.answer = bytes.Clone(u.answer)
 	early := p.early
 	p.early = nil
+	p.trace.Observe(relay.FromDevice, p.framer, early)
 	p.framer.Feed(early, &p.ls.uncounted)
 	_ = u.conn.Write(early) // reading the answer returns the error again
 	if p.deviceEnded {
@@ -70,6 +72,7 @@ func (p *pendingConn) passAuthentication() {
 			ahead += total
 		}
 	}
+	p.trace.Observe(relay.ToDevice, mqtt.Framer{}, u.answer[:ahead])
 	if ahead > 0 && p.dev.Write(u.answer[:ahead]) != nil {
 		p.abandonAttempt(attemptAbandoned)
 		p.finish(resultHangup)
@@ -108,6 +111,7 @@ func (p *pendingConn) readAuthenticating() {
 		switch {
 		case n > 0:
 			left -= n
+			p.trace.Observe(relay.FromDevice, p.framer, buf[:n])
 			p.framer.Feed(buf[:n], &p.ls.uncounted)
 			_ = p.attempt.conn.Write(buf[:n]) // reading the answer returns the error again
 		case errors.Is(err, event.ErrAgain):

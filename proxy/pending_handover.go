@@ -44,6 +44,7 @@ func (p *pendingConn) handOver() {
 	early, ls := p.early, p.ls
 	g.monitor.NoteAccepted(place.Cluster, place.Node, p.identifyDevice())
 	p.noteSession(string(u.node.Name))
+	traced := p.traceAcceptance()
 	pair := relay.Pair{Device: p.dev, Upstream: u.conn, Framer: p.framer, Tally: g.traffic.cluster(place.Cluster), Rules: g.rules}
 	if g.carrier.Wants(p.key, p.tenant, place.Cluster, p.persistent) {
 		u.answer = p.attachCarrier(&info, &pair)
@@ -54,6 +55,10 @@ func (p *pendingConn) handOver() {
 	p.attempt, p.admitted = attempt{}, false // the session owns both now
 	p.done(resultAccepted)
 	s := g.sessions.Adopt(info, pair) // before the device gets its CONNACK, so that every connected device is listed
+	if traced != nil {
+		s.SetMirror(traceMirror{traced, s})
+	}
+	g.TraceSession(s) // a trace may have started before the table listed the session
 	s.Start(early, u.answer)
 	g.evictions.Added(s)
 	ls.sessionBegan(s)

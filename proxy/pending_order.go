@@ -18,6 +18,7 @@ const givenUpAfter = time.Second
 // disconnect and connect again at once. Its node reads the two connections in any order, and could see the new session before the last messages of the old
 // one. The node closes the old connection when it has read everything. A device that has not left the old session does not wait: the broker ends that one.
 func (p *pendingConn) connectInOrder() {
+	p.beginTrace()
 	if p.isGivenUp() {
 		p.finish(resultHangup)
 		return

@@ -40,6 +40,7 @@ func (p *pendingConn) refuseWith(packet []byte, res result) {
 		p.finish(res)
 		return
 	}
+	p.traceRefusal(packet, res)
 	p.linger(res)
 }
 

@@ -110,6 +110,7 @@ func (g *Gateway) SessionTable() *session.Table { return g.sessions }
 // sessionEnded counts the end of a session, on its loop. ending is nil unless the gateway asked for the end.
 func (g *Gateway) sessionEnded(s *session.Session, st relay.Stats, ending *session.Ending) {
 	g.metrics.ends.WithLabelValues(nameEndReason(st)).Inc()
+	traceEnd(s, st, ending)
 	countClosed(g.metrics.closed, s, st, ending)
 	g.admission.Leave()
 }

@@ -15,7 +15,7 @@ import (
 func (a *app) deviceCommand() *cobra.Command {
 	g := group("device", "Assign, block and list devices, and send them commands",
 		a.deviceAssign(), a.deviceBlock("block", "Refuse a device", true), a.deviceBlock("unblock", "Let a blocked device connect again", false),
-		a.devicePin(), a.deviceGet(), a.deviceRoute(), a.deviceLog(), a.deviceList(), a.deviceRemove(),
+		a.devicePin(), a.deviceGet(), a.deviceRoute(), a.deviceLog(), a.deviceTrace(), a.deviceList(), a.deviceRemove(),
 		a.deviceImport(), a.deviceExport(), a.deviceCommandVerb())
 	g.Long = "Assign, block and list devices, and send them commands. KEY is the device key, 1 to 256 bytes of UTF-8."
 	return g

@@ -40,37 +40,42 @@ func (srv *Server) serveConnection(l *Listener, conn net.Conn) {
 	client, err := l.Transport.Accept(conn)
 	in := bufio.NewReader(client)
 	var connect mqtt.Connect
+	var whole []byte
 	if err == nil {
-		connect, err = readConnect(in, srv.opts.MaxConnectBytes)
+		whole, err = readConnect(in, srv.opts.MaxConnectBytes)
+	}
+	if err == nil {
+		connect, err = packet.ParseConnect(whole)
 	}
 	if err == nil {
 		srv.removePending(conn)
-		if err = newSession(srv, l, client, connect).serve(in); err != nil {
-			srv.refuseConnection(l, client, &connect, err)
+		s := newSession(srv, l, client, connect)
+		traced, endTrace := s.offerToTraces(whole, in)
+		if err = s.serve(traced); err != nil {
+			srv.refuseConnection(l, s.client, &connect, err)
 			srv.addPending(conn) // bounds the refused connections that linger
 		}
+		endTrace(err)
 	} else if !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) { // load balancers connect and hang up
 		srv.refuseConnection(l, client, &connect, err)
 	}
 }
 
-func readConnect(in *bufio.Reader, limit int) (mqtt.Connect, error) {
+func readConnect(in *bufio.Reader, limit int) ([]byte, error) {
 	size := 0
 	for n := 1; size == 0; n++ {
 		if _, err := in.Peek(n); err != nil {
-			return mqtt.Connect{}, err
+			return nil, err
 		}
 		head, _ := in.Peek(in.Buffered())
 		var err error
 		if size, err = mqtt.ConnectLength(head, limit); err != nil {
-			return mqtt.Connect{}, err
+			return nil, err
 		}
 	}
 	whole := make([]byte, size)
-	if _, err := io.ReadFull(in, whole); err != nil {
-		return mqtt.Connect{}, err
-	}
-	return packet.ParseConnect(whole)
+	_, err := io.ReadFull(in, whole)
+	return whole, err
 }
 
 // refuseConnection answers a CONNECT that is not accepted.

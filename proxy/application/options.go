@@ -11,6 +11,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/application/preface"
+	"github.com/turnout-mqtt/turnout/proxy/internal/trace"
 	"github.com/turnout-mqtt/turnout/proxy/listen"
 )
 
@@ -37,6 +38,8 @@ type Options struct {
 	NoteRetained func(ctx context.Context, o fsm.SessionOwner, at fsm.Place, topic string, payload []byte)
 	// Detached reports that the tables are not the cluster's, so that every application is refused. nil: never.
 	Detached func() bool
+	// Traces can follow the connections of applications. It may be nil.
+	Traces *trace.Hub
 	// Dial returns a connection to a node that is ready for a CONNECT. Its error is shown to operators.
 	Dial func(ctx context.Context, c *fsm.Cluster, n fsm.Node, proxyHeader []byte) (net.Conn, error)
 	// IsDeserted reports whether it is known that no device is connected at a leg, through any gateway.

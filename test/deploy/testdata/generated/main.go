@@ -48,7 +48,7 @@ func main() {
 func callReads(ctx context.Context, c *ClientWithResponses) {
 	errWrites := fmt.Errorf("not a read")
 	onlyGet := RequestEditorFn(func(_ context.Context, r *http.Request) error {
-		if r.Method != http.MethodGet || r.URL.Path == "/v1/events" {
+		if r.Method != http.MethodGet || r.URL.Path == "/v1/events" || strings.HasSuffix(r.URL.Path, "/trace") {
 			return errWrites
 		}
 		return nil
