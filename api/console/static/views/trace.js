@@ -41,7 +41,7 @@ const columns = [
  */
 export function showTrace(page, key) {
   if (!can('operate-devices')) return section('Trace', h('p', { class: 'muted' }, 'A trace needs the role operate.'))
-  const actions = h('div', { class: 'actions' }), state = h('div'), list = h('div', { class: 'trace' })
+  const actions = h('div', { class: 'actions' }), state = h('div'), list = h('div', { class: 'packets' })
 
   /** Shows the buttons that start a trace. */
   function offerStart() {
@@ -51,7 +51,8 @@ export function showTrace(page, key) {
 
   /** @param {boolean} payloads */
   async function runTrace(payloads) {
-    const stop = new AbortController(), signal = AbortSignal.any([stop.signal, page.signal])
+    const stop = new AbortController(), signal = stop.signal
+    page.signal.addEventListener('abort', () => stop.abort(), { signal })
     let packets = 0, dropped = 0, gaps = 0
     const describeTotals = () => [
       count(packets, 'packet'), dropped && `${count(dropped, 'line')} dropped`, gaps && count(gaps, 'gap'),
@@ -79,7 +80,7 @@ export function showTrace(page, key) {
   offerStart()
   const help = `MQTT packets from the client (in) and to it (out), for 10 minutes. The newest ${maxRows} lines are kept, `
     + 'newest first. Passwords never appear.'
-  return section('Trace', h('p', { class: 'muted' }, help), actions, state, list)
+  return section('Trace', h('div', { class: 'trace' }, h('p', { class: 'muted' }, help), actions, state, list))
 }
 
 /**
@@ -127,12 +128,12 @@ async function followTrace(key, payloads, signal, take) {
  */
 async function readLines(answer, take) {
   if (!answer.body) return false
-  const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader()
+  const reader = answer.body.getReader(), decoder = new TextDecoder()
   for (let rest = ''; ;) {
     const timer = setTimeout(() => reader.cancel(), silence)
     const { done, value } = await reader.read().finally(() => clearTimeout(timer))
     if (done) return false
-    const parts = (rest + value).split('\n')
+    const parts = (rest + decoder.decode(value, { stream: true })).split('\n')
     rest = parts.pop() || ''
     const lines = parts.filter(Boolean).map(part => JSON.parse(part))
     if (lines.length > 0) take(lines)
