@@ -6,6 +6,7 @@ import { ask, form } from '../form.js'
 import { go } from '../main.js'
 import { at, button, facts, head, notice, section, sentence, status, table } from '../ui.js'
 import { failureColumns, failuresTitle, showReach, showState } from './applications.js'
+import { showTrace } from './trace.js'
 
 /** @typedef {import('./applications.js').Application} Application */
 
@@ -21,12 +22,13 @@ const columns = [
 ]
 
 /**
- * @param {import('./applications.js').Page} page
+ * @param {import('../controls.js').Page} page
  * @param {{application: string}} parts
  */
 export async function open(page, { application: id }) {
   const here = url`/v1/applications/${id}`
-  const name = deviceName((await page.get(here)).client_id), body = h('div', { class: 'page' })
+  const { client_id: clientID } = await page.get(here)
+  const name = deviceName(clientID), body = h('div', { class: 'page' })
   const askToRemove = () => ask({
     title: `Remove ${name}`, action: 'Remove', kind: 'danger',
     text: 'It is disconnected, its refusals and drops are forgotten, and moves no longer wait for it. ' +
@@ -40,7 +42,7 @@ export async function open(page, { application: id }) {
   page.element.append(head(name, {
     note: h('a', { href: at`/applications` }, 'All applications'),
     actions: [button('Remove', askToRemove, { role: 'operate' })],
-  }), body, showCheck(page, here))
+  }), body, showCheck(page, here), showTrace(page, clientID))
   await page.every(3, async () => {
     try {
       replace(body, showDetails(await page.get(here)))

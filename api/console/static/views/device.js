@@ -9,6 +9,7 @@ import { cause, remedy } from '../words.js'
 import { values } from './changes.js'
 import { askCommand } from './command.js'
 import { showSession } from './session.js'
+import { showTrace } from './trace.js'
 
 const closing = { name: 'close', label: 'If it is connected elsewhere now', type: 'select', at: 'body.close', options: [
   { value: 'next_connect', label: 'leave it there until it connects again' },
@@ -21,7 +22,8 @@ export async function open(page, { key }) {
   const summary = h('div', { class: 'summary' }), actions = h('div', { class: 'actions' }), record = h('div'), session = h('div'), history = h('div'), route = h('div'), changes = h('div')
   const reply = h('section', { hidden: true, 'aria-live': 'polite' })
   page.element.append(head(deviceName(key), { note: h('a', { href: at`/devices` }, 'All devices') }), summary, actions, reply,
-    h('div', { class: 'columns' }, section('Where it belongs', record, route), section('Connected now', session)), section('Log', history), user.clusters ? '' : section('Changes by operators', changes))
+    h('div', { class: 'columns' }, section('Where it belongs', record, route), section('Connected now', session)),
+    showTrace(page, key), section('Log', history), user.clusters ? '' : section('Changes by operators', changes))
   let device = null
 
   async function load() {
