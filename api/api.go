@@ -50,6 +50,8 @@ type Options struct {
 	Activity SessionActivity
 	// Alarms may be nil: then no alarms are listed.
 	Alarms Alarms
+	// AlarmHistory may be nil: then questions about past problems fail.
+	AlarmHistory AlarmHistory
 	// FleetHealth may be nil: then there is no verdict.
 	FleetHealth FleetHealth
 	// RuleEffects may be nil: then the devices of a rule are not counted.
@@ -196,6 +198,7 @@ func (a *API) routes() error {
 	a.registerMoves()
 	a.registerNodeFailures()
 	a.registerAlarms()
+	a.registerAlarmHistory()
 	a.registerFleetHealth()
 	a.registerCertificates()
 	a.registerInvites()

@@ -52,7 +52,7 @@ func New(c Config, o Options) (*Node, error) {
 	mux := rpc.Mux{}
 	for _, build := range []func(Options, rpc.Mux) error{
 		n.buildPeer, n.buildDuties, n.buildUpstream, n.buildLedger, n.buildWebhook, n.buildProxy, n.buildFleet,
-		n.buildCommands, n.buildApplications, n.buildTransit, n.buildAPI,
+		n.buildCommands, n.buildApplications, n.buildHistory, n.buildTransit, n.buildAPI,
 	} {
 		if err := build(o, mux); err != nil {
 			return nil, err
@@ -202,6 +202,7 @@ func (n *Node) buildAPI(o Options, mux rpc.Mux) (err error) {
 		Assessor: n.assessor, Adopter: n.newAdopter(), ClusterChecker: checker{upstream.NewChecker(n.guard), n.newTrial()},
 		ShareTrial:     shareTrial{n.newTrial()},
 		Tracer:         tracing.New(&rpc.Gateways{Tables: n.tables, Asker: n.peer}, n.gateway.Traces(), mux),
+		AlarmHistory:   n.history,
 		SharedTopics:   n.sharing,
 		StoredSessions: storedSessions{commander: n.commander, tables: n.tables, locator: n.locator},
 	})

@@ -22,6 +22,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/internal/autotls"
 	"github.com/turnout-mqtt/turnout/node/internal/channel"
 	"github.com/turnout-mqtt/turnout/node/internal/duty"
+	"github.com/turnout-mqtt/turnout/node/internal/history"
 	"github.com/turnout-mqtt/turnout/node/internal/legacy"
 	"github.com/turnout-mqtt/turnout/node/internal/locator"
 	"github.com/turnout-mqtt/turnout/node/internal/sharing"
@@ -75,6 +76,7 @@ type Node struct {
 	gateway   *proxy.Gateway
 	api       *api.API
 	fleet     *fleet.Fleet
+	history   *history.Recorder
 	locator   *locator.Locator
 	legacy    *legacy.Protocol
 	directory *directory.Directory
@@ -146,6 +148,7 @@ func (n *Node) startFileWriters(duties context.Context) {
 	n.wg.Go(func() { n.applyBrokers(duties) })
 	n.wg.Go(func() { n.invites.KeepRenewed(duties) })
 	n.wg.Go(func() { n.invites.KeepHistory(duties) })
+	n.wg.Go(func() { n.history.KeepSaved(duties) })
 }
 
 // openListeners begins to serve devices and applications, and starts the background tasks. It returns their context.
@@ -172,6 +175,7 @@ func (n *Node) openListeners(ctx context.Context) (context.Context, error) {
 	n.wg.Go(func() { n.files.Run(duties, n.look, func() { n.judgeFiles(time.Now()) }) })
 	n.wg.Go(func() { n.closeWhileDetached(duties) })
 	n.wg.Go(func() { n.watchPorts(duties) })
+	n.wg.Go(func() { n.history.Run(duties) })
 	if n.config.Backup.Dir != "" {
 		n.wg.Go(func() { n.peer.RunWhileLeader(duties, n.backups.Lead) })
 	}

@@ -104,6 +104,7 @@ func (o *outgoing) releaseData(ctx context.Context, parts net.Conn) (state inher
 	asking, cancel := context.WithTimeout(ctx, o.n.contactWait())
 	defer cancel()
 	state.Contacts = o.n.peer.FindContacts(asking)
+	o.n.history.Flush()
 	o.logPhase("release")
 	o.released = true
 	if err := o.n.suspendParts(ctx, parts); err != nil {

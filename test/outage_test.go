@@ -27,6 +27,20 @@ func (w *world) waitVerdict(alarm, state string) {
 	}
 }
 
+// waitOutageInHistory waits until every gateway lists the node of west as the cause of cluster_down.
+func (w *world) waitOutageInHistory() {
+	w.t.Helper()
+	for _, g := range w.fleet.Gateways() {
+		w.eventually("the outage in the history of "+g.Name, func() (bool, string) {
+			h, err := g.API().AlarmHistory(w.ctx, client.AlarmHistoryQuery{At: "0s", Cluster: "west"})
+			return slices.ContainsFunc(h.Items, func(x client.AlarmHistoryItem) bool {
+				return x.Kind == "node" && x.State == client.ProblemActive &&
+					slices.ContainsFunc(x.Consequences, func(c client.PastProblem) bool { return c.Alarm == "cluster_down" })
+			}), fmt.Sprint(h, err)
+		})
+	}
+}
+
 // TestOutagesRaiseAlarms has a static broker refuse its devices, accept them, stop, and come back.
 func TestOutagesRaiseAlarms(t *testing.T) {
 	t.Parallel()
@@ -65,6 +79,7 @@ func TestOutagesRaiseAlarms(t *testing.T) {
 	w.waitVerdict("", "up")
 	must(broker.Stop())
 	w.waitVerdict("cluster_down", "down")
+	w.waitOutageInHistory()
 	must(broker.Start())
 	connectAll(true)
 	w.waitVerdict("", "up")

@@ -25,6 +25,7 @@ type HealthProblem struct {
 	Node     string   `json:"node,omitempty"`
 	Text     string   `json:"text"`
 	Remedy   string   `json:"remedy,omitempty" doc:"What to do next"`
+	CausedBy *int     `json:"caused_by,omitempty" doc:"Index in problems of the cause, which has no cause itself"`
 }
 
 // FleetHealth asks all gateways what needs attention.

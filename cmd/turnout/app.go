@@ -99,7 +99,7 @@ turnout serve runs a gateway. Most other commands ask the admin API of a running
 		a.applyCommand(), a.exportCommand(),
 		a.serveCommand(), a.configCommand(), a.tokenCommand(), a.versionCommand(),
 		a.clusterCommand(), a.deviceCommand(), a.refusalCommand(), a.eventsCommand(), a.policyCommand(), a.ruleCommand(), a.moveCommand(), a.settingsCommand(), a.gatewayCommand(), a.sessionCommand(), a.snapshotCommand(), a.changeCommand(),
-		a.applicationCommand(), a.topicCommand(), a.topCommand(), a.statusCommand(), a.healthCommand(),
+		a.applicationCommand(), a.topicCommand(), a.topCommand(), a.statusCommand(), a.healthCommand(), a.alarmCommand(),
 	)
 	return root
 }

@@ -28,29 +28,46 @@ func (a *app) checkFleet(ctx context.Context, cl *client.Client) error {
 	return err
 }
 
-// describeFleet returns the verdict and the problems, but no more than maxNodes problems of nodes.
+// describeFleet returns the verdict and the problems, each with its consequences below it. Of the problems of nodes
+// that have no consequences, it returns no more than maxNodes.
 func describeFleet(h client.FleetHealth, maxNodes int) []field {
-	fields, nodes := []field{{"fleet", h.Verdict}}, 0
+	consequences := map[int][]field{}
 	for _, p := range h.Problems {
-		f := field{p.Kind + " problem", p.Text}
-		switch {
-		case p.Alarm != "":
-			f = field{"alarm", p.Alarm + ": " + p.Text}
-		case p.Node != "":
+		if p.CausedBy != nil {
+			consequences[*p.CausedBy] = append(consequences[*p.CausedBy], field{"  causes", describeHealthProblem(p).value})
+		}
+	}
+	fields, nodes := []field{{"fleet", h.Verdict}}, 0
+	for i, p := range h.Problems {
+		if p.CausedBy != nil {
+			continue
+		}
+		if p.Node != "" && consequences[i] == nil {
 			if nodes++; nodes > maxNodes {
 				continue
 			}
-			f.value = fmt.Sprintf("%s of %s: %s", cell(p.Node), cell(p.Cluster), p.Text)
-		case p.Cluster != "":
-			f.value = cell(p.Cluster) + ": " + p.Text
 		}
-		if len(p.Gateways) > 0 {
-			f.value += " (" + cells(p.Gateways) + ")"
-		}
-		fields = append(fields, f, field{"what to do", p.Remedy})
+		fields = append(append(fields, describeHealthProblem(p)), consequences[i]...)
+		fields = append(fields, field{"what to do", p.Remedy})
 	}
 	if more := nodes - maxNodes; more > 0 {
 		fields = append(fields, field{"node problems", fmt.Sprintf("%d more; turnout health --fleet lists them", more)})
 	}
 	return fields
+}
+
+func describeHealthProblem(p client.HealthProblem) field {
+	f := field{p.Kind + " problem", p.Text}
+	switch {
+	case p.Alarm != "":
+		f = field{"alarm", p.Alarm + ": " + p.Text}
+	case p.Node != "":
+		f.value = fmt.Sprintf("%s of %s: %s", cell(p.Node), cell(p.Cluster), p.Text)
+	case p.Cluster != "":
+		f.value = cell(p.Cluster) + ": " + p.Text
+	}
+	if len(p.Gateways) > 0 {
+		f.value += " (" + cells(p.Gateways) + ")"
+	}
+	return f
 }

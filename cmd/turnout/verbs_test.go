@@ -466,6 +466,8 @@ func TestVerbs(t *testing.T) {
 		{"status", "status", "", map[string][]answer{"GET /v1/status": ok(status)}},
 		{"status_fleet", "status", "", map[string][]answer{"GET /v1/status": ok(status), "GET /v1/health": ok(outage)}},
 		{"health_fleet", "health --fleet", "", map[string][]answer{"GET /v1/health": ok(client.FleetHealth{Verdict: "healthy"})}},
+		{"health_fleet_dead_broker", "health --fleet", "", map[string][]answer{"GET /v1/health": ok(deadBroker)}},
+		{"alarm_history", "alarm history --at 10m --cluster west", "", map[string][]answer{"GET /v1/alarms/history": ok(makeAlarmHistory())}},
 		{"health_fleet_outage", "health --fleet", "", map[string][]answer{"GET /v1/health": ok(outage)}},
 		{"refusal_list_all", "refusal list --all", "", map[string][]answer{"GET /v1/connections": {
 			{body: client.ConnectionList{More: true}},

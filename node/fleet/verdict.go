@@ -8,6 +8,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/problems"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/proxy/cause"
@@ -52,6 +53,7 @@ func (f *Fleet) JudgeFleet(ctx context.Context) client.FleetHealth {
 		}
 		out.Problems = append(out.Problems, listClusterProblems(c, failures)...)
 	}
+	problems.MarkConsequences(out.Problems)
 	switch {
 	case alarms > 0:
 		out.Verdict = client.VerdictUnhealthy
@@ -79,21 +81,21 @@ func nameGateway(topo *fsm.Topology, id fsm.GatewayID) string {
 }
 
 func mergeAlarms(topo *fsm.Topology, answers []rpc.Answer[alarmsReply]) []client.HealthProblem {
-	problems, position := []client.HealthProblem{}, map[alarm]int{}
+	merged, position := []client.HealthProblem{}, map[alarm]int{}
 	for _, a := range answers {
 		for _, x := range a.Reply.Alarms {
 			key := alarm{x.Name, alarmTimes.ReplaceAllString(x.Text, "")}
 			if _, ok := position[key]; !ok {
-				position[key] = len(problems)
-				problems = append(problems, client.HealthProblem{
+				position[key] = len(merged)
+				merged = append(merged, client.HealthProblem{
 					Kind: "alarm", Alarm: x.Name, Text: x.Text, Remedy: peer.Alarm(x).Remedy(),
 				})
 			}
-			p := &problems[position[key]]
+			p := &merged[position[key]]
 			p.Gateways = append(p.Gateways, nameGateway(topo, a.Gateway))
 		}
 	}
-	return problems
+	return merged
 }
 
 // mergeFailures gives each node the cause that the first gateway names.
@@ -118,14 +120,10 @@ func listClusterProblems(c *fsm.Cluster, failures map[fsm.NodeID]client.HealthPr
 	}
 	for _, n := range c.Nodes {
 		p, failed := failures[n.ID]
-		switch {
-		case failed:
-		case n.State == fsm.NodeDown:
-			p.Text, p.Remedy = "the node is down", startNode
-		case n.State == fsm.NodeSuspect:
-			p.Text, p.Remedy = "its cluster does not list the node", startNode
-		default:
-			continue
+		if !failed {
+			if p.Text, p.Remedy = problems.DescribeNodeState(n.State), startNode; p.Text == "" {
+				continue
+			}
 		}
 		p.Kind, p.Cluster, p.Node = "node", string(c.Name), string(n.Name)
 		out = append(out, p)

@@ -68,6 +68,17 @@ const (
 	AlarmSessionsLost     = "sessions_lost"     // a cluster lost most of its sessions without an order
 )
 
+// FollowsLeader reports whether only the leader raises the alarm. It clears it when it steps down, even if the cause
+// remains.
+func (a Alarm) FollowsLeader() bool {
+	switch a.Name {
+	case alarmStill, alarmDiffer, alarmVoter, alarmBackup, AlarmMove, AlarmStandby, AlarmApplicationAway,
+		AlarmApplicationReach, AlarmClusterDown, AlarmClusterRefusing, AlarmSubscriptionSets, AlarmSessionsLost:
+		return true
+	}
+	return false
+}
+
 // SetAlarm puts an alarm of another part on, or changes its text; an empty text takes it off.
 func (p *Peer) SetAlarm(name, text string) { p.alarms.set(name, text) }
 

@@ -28,6 +28,7 @@ var views = []struct{ path, text string }{
 	{"/sessions?window=0s", "meter-1"},
 	{"/refusals", "unknown"},
 	{"/gateways", "no certificates"},
+	{"/alarms", "There is no record"},
 	{"/changes", "assign device"},
 	{"/clusters", "both up"},
 	{"/clusters/west", "found by the management API"},

@@ -205,7 +205,7 @@ func (b *browser) readsOverview(w window) {
 	}
 	b.inspects(w, "overview")
 	b.seesNot("site-189: n2")
-	b.clicks("8 more problems")
+	b.clicks("7 more problems")
 	b.chooses("Time", "last 24 hours")
 	b.sees("Refused in the last 24 hours", "site-189: n2")
 	b.waitsFor("the series of a day", `performance.getEntries().some(e => /v1.series.*since=24h/.test(e.name))`)

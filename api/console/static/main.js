@@ -24,6 +24,7 @@ const pages = [
   { path: '/moves/:move', file: 'move' },
   { path: '/rules', file: 'rules', name: 'Rules' },
   { path: '/gateways', file: 'gateways', name: 'Gateways' },
+  { path: '/alarms', file: 'alarms', name: 'Alarms' },
   { path: '/changes', file: 'changes', name: 'Changes' },
   { path: '/import', file: 'import', name: 'Import' },
   { path: '/settings', file: 'settings', name: 'Settings' },

@@ -5,7 +5,7 @@ import { count, number } from '../format.js'
 import { at, sentence, status } from '../ui.js'
 import { troubleText } from '../words.js'
 
-/** @typedef {import('../clusterstate.js').Problem} Problem */
+/** @typedef {import('../clusterstate.js').Problem & {caused_by?: number}} Problem */
 
 const alwaysShown = 4
 
@@ -30,10 +30,14 @@ export function makeHealthBox() {
     update({ verdict, problems }, clusters, coverage) {
       const ranks = new Map(clusters.map((c, i) => [c.name, i]))
       const findRank = (/** @type {Problem} */ p) => ranks.get(p.cluster || '') ?? -1 // alarms and gateways stay first
-      const items = [...problems].sort((a, b) => findRank(a) - findRank(b)).map(showProblem)
+      const causes = problems.map(p => ({ ...p, consequences: /** @type {Problem[]} */ ([]) }))
+      for (const p of problems) causes[p.caused_by ?? -1]?.consequences.push(p)
+      const items = causes.filter(p => p.caused_by === undefined)
+        .sort((a, b) => findRank(a) - findRank(b) || b.consequences.length - a.consequences.length).map(showProblem)
+      const total = items.length
       const folded = items.length > alwaysShown + 1 ? items.splice(alwaysShown) : []
       replace(worst, verdict === 'healthy' ? status('ok', 'Everything is healthy') : [
-        h('h2', `The fleet is ${verdict}: ${count(problems.length, 'thing needs', 'things need')} attention`),
+        h('h2', `The fleet is ${verdict}: ${count(total, 'thing needs', 'things need')} attention`),
         h('ul', items)])
       more.hidden = folded.length === 0
       replace(summary, `${number(folded.length)} more problems`)
@@ -44,11 +48,17 @@ export function makeHealthBox() {
 }
 
 /** @param {Problem} p */
+const describeProblem = p => p.kind === 'discovery' ? troubleText(p.text) : p.text
+
+/** @param {Problem & {consequences: Problem[]}} p */
 function showProblem(p) {
   const where = isBrokerAlarm(p) ? 'Brokers' : !p.cluster ? p.gateways?.join(', ') || 'This gateway'
     : h('a', { href: at`/clusters/${p.cluster}` }, p.node ? `${p.cluster}: ${p.node}` : p.cluster)
   const href = alarmPages[p.alarm || '']
-  return h('li', status(p.alarm ? 'bad' : 'warn', where), h('div',
-    h('p', sentence(p.kind === 'discovery' ? troubleText(p.text) : p.text)),
+  return h('li', status(p.alarm || p.consequences.some(c => c.alarm) ? 'bad' : 'warn', where), h('div',
+    h('p', sentence(describeProblem(p))),
+    p.consequences.slice(0, alwaysShown).map(c => h('p', '↳ ', sentence(describeProblem(c)))),
+    p.consequences.length > alwaysShown &&
+      h('p', h('a', { href: at`/alarms` }, count(p.consequences.length - alwaysShown, 'more consequence'))),
     p.remedy && h('p', { class: 'todo' }, href ? h('a', { href }, p.remedy) : p.remedy)))
 }

@@ -1,0 +1,35 @@
+package main
+
+import (
+	"time"
+
+	"github.com/turnout-mqtt/turnout/api/client"
+)
+
+var deadBroker = client.FleetHealth{Verdict: client.VerdictUnhealthy, Problems: []client.HealthProblem{
+	{Kind: "alarm", Alarm: "cluster_down", Text: "the cluster west has no usable node", Remedy: "Repair it.", CausedBy: new(1)},
+	{Kind: "node", Cluster: "west", Node: "w1", Text: "connection refused", Remedy: "Start the node."},
+}}
+
+// makeAlarmHistory returns an answer with each state and each warning.
+func makeAlarmHistory() client.AlarmHistory {
+	start := time.Date(2026, 3, 1, 23, 50, 0, 0, time.UTC)
+	item := func(p client.PastProblem, consequences ...client.PastProblem) client.AlarmHistoryItem {
+		p.Start, p.LastSeen, p.SeenBy = start, start.Add(time.Minute), []string{"gw-1", "gw-2"}
+		return client.AlarmHistoryItem{PastProblem: p, Consequences: consequences}
+	}
+	outage := item(client.PastProblem{
+		Alarm: "cluster_down", Cause: "the cluster west has no usable node", State: "ended", End: start.Add(time.Hour), EndUnwatched: true,
+	})
+	return client.AlarmHistory{
+		Items: []client.AlarmHistoryItem{
+			item(client.PastProblem{Kind: "gateway", Gateway: "gw-3", Cause: "the gateway does not answer", State: "active"}),
+			item(client.PastProblem{Alarm: "webhook", Gateway: "gw-3", Cause: "red\x1b[31m\nline", State: "unknown", Times: 12}),
+			item(client.PastProblem{
+				Kind: "node", Cluster: "west", Node: "w1", Cause: "connection refused", State: "ended", End: start.Add(time.Minute),
+			}, outage.PastProblem),
+		},
+		More: true, Gaps: []client.Period{{From: start.Add(-time.Hour), To: start}}, DroppedUntil: start, Unsaved: []string{"gw-2"},
+		Coverage: client.Coverage{Partial: true, Missing: []string{"1-3"}},
+	}
+}
