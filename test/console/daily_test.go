@@ -18,6 +18,7 @@ func TestDailyWork(t *testing.T) {
 	s := newStand(t, nil)
 	s.startBrokers("west")
 	spec := client.ClusterSpec{Driver: "static", Addresses: s.brokers["west"].Overrides(), Channel: &client.ChannelSpec{Kind: "mqtt"}}
+	spec.Sharing = "shared"
 	s.written("add a cluster", func() error {
 		_, err := s.api().PutCluster(s.ctx, "west", spec, client.WriteOptions{WaitAll: true})
 		return err
