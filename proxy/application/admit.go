@@ -37,7 +37,7 @@ func (srv *Server) serveConnection(l *Listener, conn net.Conn) {
 	defer context.AfterFunc(srv.ctx, func() { _ = conn.Close() })()
 	defer closeGently(conn)
 	_ = conn.SetDeadline(time.Now().Add(srv.opts.ConnectWait))
-	client, err := l.Transport.Accept(conn)
+	client, err := l.Transport.Accept(useRawCalls(conn))
 	in := bufio.NewReader(client)
 	var connect mqtt.Connect
 	var whole []byte

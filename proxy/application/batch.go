@@ -94,6 +94,9 @@ func (t *transfer) settle(o outcome) {
 	}
 	if o.reason == "" {
 		m.takenBy, m.heard = append(m.takenBy, t.link.leg), m.heard || o.code != packet.CodeNoSubscribers
+		if m.fixed && m.QoS > 0 { // its origin need not wait for the rest of the batch
+			t.link.session.finishMessage(m)
+		}
 	} else {
 		m.noteFailure(o)
 	}

@@ -61,22 +61,25 @@ func (k *link) limitPause() time.Duration {
 }
 
 // pace keeps pauses from limiting the copies of a shared topic. A link sends at most one window for each pause, and
-// brokers have small ones. So a pause ends before the broker, at its recent rate, has worked through the window.
+// brokers have small ones. So a pause must end well before the broker, at its recent rate, has worked through the window.
 type pace struct {
 	since   time.Time
 	pubacks uint64 // until then
-	excess  int    // how often maxGather must be halved
+	limit   time.Duration
 }
 
 func (p *pace) limitPause(now time.Time, pubacks uint64, window int) time.Duration {
 	if passed := now.Sub(p.since); passed >= paceTime {
-		room := min(passed, busyTime) * time.Duration(window) * 3 / 4 / time.Duration(max(1, pubacks-p.pubacks))
+		perWindow := min(passed, busyTime) * time.Duration(window) / time.Duration(max(1, pubacks-p.pubacks))
 		*p = pace{since: now, pubacks: pubacks}
-		for maxGather>>p.excess > room {
-			p.excess++
+		switch {
+		case perWindow >= 4*maxGather:
+			p.limit = maxGather
+		case perWindow >= minGather*3/2:
+			p.limit = minGather
 		}
 	}
-	return (maxGather >> p.excess).Truncate(minGather)
+	return p.limit
 }
 
 // limitPause lets the application's packets collect if it owes PUBACKs to busy legs, and to no others. The caller holds s.mu.

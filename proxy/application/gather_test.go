@@ -12,7 +12,7 @@ func TestPauseEndsBeforeTheWindowIsEmpty(t *testing.T) {
 		window    int
 		want      time.Duration
 	}{
-		{0, 20, maxGather}, {6000, 20, 2 * time.Millisecond}, {10_000, 20, time.Millisecond},
+		{0, 20, maxGather}, {1000, 20, maxGather}, {10_000, 20, minGather},
 		{20_000, 20, 0}, {20_000, 1000, maxGather}, {1000, 1, 0},
 	} {
 		p := pace{since: time.Now()}

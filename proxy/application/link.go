@@ -63,6 +63,7 @@ type link struct {
 }
 
 func newLink(l *leg, n fsm.Node, conn net.Conn, v mqtt.Version) *link {
+	conn = useRawCalls(conn)
 	k := &link{
 		session: l.session, leg: l, node: n, conn: conn, version: v, shares: v == mqtt.V5, began: time.Now(),
 		inFlight: map[uint16]*transfer{}, requests: map[uint16]*exchange{}, denied: map[string]byte{},

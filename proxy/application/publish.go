@@ -167,6 +167,7 @@ func (s *session) concludeAttempt(q *lane, n int) (again bool) {
 			m.breaks, m.broken = m.breaks+1, false
 		}
 		switch {
+		case m.finished:
 		case i < n && m.failure.reason == reasonUnavailable && !isOverdue(m) && m.breaks < maxSends:
 			again = true
 		case i < n:

@@ -4,6 +4,8 @@ package application
 
 import "net"
 
-func setLowWater(net.Conn, int) {}
+func setLowWater(net.Conn, int32) {}
 
 func acknowledgeSegments(net.Conn) {}
+
+func useRawCalls(conn net.Conn) net.Conn { return conn }
