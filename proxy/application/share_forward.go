@@ -52,7 +52,7 @@ func (sh *Share) forwardNext(l *leg) bool {
 	}
 	c.mark = mark{time.Now(), append(earlier.earlier, l.place)}
 	if sh.members[l].received++; c.Retain {
-		sh.noteValue(&c.Publish)
+		sh.noteValue(l, &c.Publish)
 	}
 	sh.addCrossing(c)
 	if c.parked = sh.watchLoops(c); !c.parked {
@@ -246,7 +246,9 @@ func (sh *Share) finishCopy(m *message) {
 	c := m.crossing
 	for _, l := range m.takenBy {
 		if to := sh.members[l]; to != nil {
-			to.sent++
+			if to.sent++; m.Retain && !to.storeRate.Allow() {
+				to.unsure = time.Now()
+			}
 		}
 	}
 	if to := sh.members[m.target]; to != nil && m.Retain && to.values[string(m.Topic)] == m {

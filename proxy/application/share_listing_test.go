@@ -48,3 +48,27 @@ func TestFullQueueOfAConnectedMemberIsReported(t *testing.T) {
 		})
 	}
 }
+
+func TestFloodOfValuesIsFollowedByAComparison(t *testing.T) {
+	runShare(t, "devices/+/inbox", func(t *testing.T, w *world, _ *Share, _ *broker) {
+		east, west := w.east.link(), w.west.link()
+		for i := range usualQueue {
+			east.send(&packet.Publish{Topic: []byte("devices/w/inbox"), Payload: fmt.Append(nil, i), Retain: true})
+			west.expectMessage(fmt.Sprint(i))
+		}
+		pass(2 * fillRetry)
+		wantEqual(t, "a leg and a listing", len(w.west.listLinks()), 2)
+	})
+}
+
+func TestRivalWritersAreFollowedByAComparison(t *testing.T) {
+	runShare(t, "groups/#", func(t *testing.T, w *world, _ *Share, north *broker) {
+		for i, b := range []*broker{w.east, w.west} {
+			b.link().send(&packet.Publish{Topic: []byte("groups/scene"), Payload: fmt.Append(nil, i), Retain: true})
+			pass(time.Millisecond)
+		}
+		pass(2 * fillRetry)
+		wantEqual(t, "a leg and a listing", len(w.west.listLinks()), 2)
+		wantEqual(t, "links of a member without a writer", len(north.listLinks()), 1)
+	})
+}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
@@ -43,6 +45,8 @@ type member struct {
 	partial        bool                // it counts as filled only because no member was
 	guessed        bool                // it was filled from an empty listing, which proves nothing
 	listsSlowly    bool                // its first value has come late
+	storeRate      *rate.Limiter       // of the retained copies that every broker stores
+	unsure         time.Time           // when it may have missed a value without a sign; zero once that has led to a comparison
 	fillProblem    string
 	warning        string
 
@@ -78,6 +82,7 @@ func (sh *Share) addMember(l *leg) {
 	m := &member{
 		ShareMember: state, joined: joined, fresh: !joined, founder: len(stored.Members) == 0,
 		lane: fsm.DeviceKey(fmt.Sprint("\x00share", l.place)), values: map[string]*message{}, moved: time.Now(),
+		storeRate: rate.NewLimiter(fillRate*9/8, fillRate),
 	}
 	m.Outdated = m.Outdated || !joined
 	l.owesClean = !joined && !m.founder // a session from an earlier membership would replay old messages
@@ -184,6 +189,9 @@ func (sh *Share) watchMembers() {
 		}
 		if l.link != nil {
 			sh.judgeQueue(m, l.link)
+		}
+		if !m.unsure.IsZero() && time.Since(m.unsure) > fillRetry {
+			m.doubted, m.unsure, m.setbacks = true, time.Time{}, m.setbacks+1
 		}
 		m.late = time.Since(m.moved) > sh.srv.timers.check
 		m.joined = m.joined || l.link != nil && l.subscribed

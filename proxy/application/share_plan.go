@@ -2,6 +2,7 @@ package application
 
 import (
 	"bytes"
+	"hash/crc32"
 	"maps"
 	"slices"
 	"time"
@@ -23,6 +24,9 @@ type storedValue struct {
 
 // lastWrite describes the latest live retained message on a topic.
 type lastWrite struct {
+	origin  *leg
+	at      time.Time
+	sum     uint32 // of the payload
 	deletes bool
 	queued  bool // it had QoS 1, so a broker would queue the writer's next one for the gateway
 }
@@ -35,7 +39,12 @@ type fillPlan struct {
 }
 
 // noteValue remembers what a fill must know of a live retained message. The caller holds the session's lock.
-func (sh *Share) noteValue(p *packet.Publish) {
+func (sh *Share) noteValue(from *leg, p *packet.Publish) {
+	// EMQX can acknowledge a rival's copy before it delivers the value that the copy has replaced, so spread misses that.
+	if last, m := sh.written[string(p.Topic)], sh.members[from]; last.origin != from && m.unsure.IsZero() &&
+		time.Since(last.at) < sh.srv.timers.check && sh.srv.opts.Router.DeviceKey(string(p.Topic)) == "" {
+		m.unsure = time.Now()
+	}
 	if sh.touched != nil {
 		sh.touched[string(p.Topic)] = true
 	}
@@ -48,7 +57,7 @@ func (sh *Share) noteValue(p *packet.Publish) {
 	if sh.written == nil || len(sh.written) >= maxMissedTopics {
 		sh.written = map[string]lastWrite{}
 	}
-	sh.written[string(p.Topic)] = lastWrite{len(p.Payload) == 0, p.QoS > 0}
+	sh.written[string(p.Topic)] = lastWrite{from, time.Now(), crc32.ChecksumIEEE(p.Payload), len(p.Payload) == 0, p.QoS > 0}
 }
 
 // planFill compares the values of a member with those of a filled one. It deletes only what is known to be deleted,
@@ -65,9 +74,13 @@ func (m *member) planFill(own, others values, partial bool, written map[string]l
 	}
 	for _, topic := range slices.Sorted(maps.Keys(others)) {
 		value, has := own[topic]
-		other := others[topic]
+		other, last := others[topic], written[topic]
 		switch isCopy := !value.copied.IsZero(); {
 		case has && bytes.Equal(value.Payload, other.Payload):
+		case m.Filled && last.queued && last.deletes && !has:
+			plan.undecided = append(plan.undecided, topic)
+		case m.Filled && last.queued && has && last.sum == crc32.ChecksumIEEE(value.Payload): // the other has not stored it
+			plan.toOthers = append(plan.toOthers, value.Publish)
 		case has && m.fresh && m.founder, !has && m.Filled && !m.onlyReceives && !other.copied.IsZero() && !isWritten(topic):
 			plan.undecided = append(plan.undecided, topic)
 		case !has || isOld(topic) || isCopy && (other.copied.IsZero() || other.copied.After(value.copied)):

@@ -3,6 +3,7 @@ package application
 import (
 	"context"
 	"fmt"
+	"hash/crc32"
 	"net"
 	"slices"
 	"strings"
@@ -183,7 +184,7 @@ func TestLeftoversAreNoSourceOfValues(t *testing.T) {
 		sh.members[oldest].Outdated, sh.members[oldest].undecided = true, map[string]bool{"groups/gone": true}
 		wantEqual(t, "it is the source", sh.chooseSource() == oldest, false)
 		wantText(t, sh.members[oldest].describeUndecided(), `"groups/gone"`)
-		sh.noteValue(&packet.Publish{Topic: []byte("groups/gone")})
+		sh.noteValue(oldest, &packet.Publish{Topic: []byte("groups/gone")})
 		wantEqual(t, "it is the source after the deletion", sh.chooseSource() == oldest, true)
 	})
 }
@@ -231,6 +232,8 @@ func TestPlanFill(t *testing.T) {
 		{"written beside a leftover", leftover, written, copied, lastWrite{}, "gives own"},
 		{"perhaps deleted here", filled, none, copied, lastWrite{}, "undecided"},
 		{"perhaps deleted there", filled, copied, none, lastWrite{}, "undecided"},
+		{"not stored there", filled, copied, written, lastWrite{sum: crc32.ChecksumIEEE([]byte("own")), queued: true}, "gives own"},
+		{"not deleted there", filled, none, written, lastWrite{deletes: true, queued: true}, "undecided"},
 		{"lost in a crash", filled, none, copied, lastWrite{queued: true}, "gets other"},
 		{"without MQTT 5", member{onlyReceives: true}, written, none, lastWrite{}, ""},
 	} {
