@@ -104,6 +104,7 @@ type API struct {
 	document        []byte                  // of /openapi.json
 	readingTokens   sync.Mutex              // one reading of the tokens file at a time, so that the last one counts
 	tokens          atomic.Pointer[[]token] // nil when none are configured
+	signOn          atomic.Pointer[signOn]  // nil without single sign-on
 	certificate     *certificate            // nil without TLS
 	hostMustBeLocal bool
 	slots           chan struct{} // one for each request that may be served at once
@@ -176,7 +177,7 @@ func New(o Options) (*API, error) {
 	if o.Registerer != nil {
 		o.Registerer.MustRegister(newCertificateEnds(a.certificate))
 	}
-	if err := a.reloadTokens(); err != nil {
+	if err := errors.Join(a.reloadTokens(), a.reloadSignOn()); err != nil {
 		return nil, err
 	}
 	return a, a.routes()
@@ -190,6 +191,7 @@ func (a *API) routes() error {
 	a.registerConsole()
 	a.registerHealth()
 	a.registerToken()
+	a.registerSignOn()
 	a.registerClusters()
 	a.registerClusterCheck()
 	a.registerAdopt()

@@ -52,7 +52,7 @@ func parseRole(s string) (Role, bool) {
 // token is one bearer token as it is kept: nobody can use it who reads it.
 type token struct {
 	name string
-	role Role
+	grant
 	hash [sha256.Size]byte
 }
 
@@ -61,28 +61,39 @@ type tokenRow struct {
 	Name   string `yaml:"name"`
 	Role   string `yaml:"role"`
 	SHA256 string `yaml:"sha256"` // of the token, hexadecimal
+	// Clusters limits the token. Releases without such limits refuse a file with this key, as with any unknown one.
+	Clusters []string `yaml:"clusters"`
 }
 
 // maxTokensFile bounds a tokens file, in bytes.
 const maxTokensFile = 1 << 20
 
-// loadTokens reads a tokens file. A file that others may read is taken, with a warning: hashes of random tokens do not give them away,
-// but who may write the file may let himself in. Not so root's file that its group may read, as orchestrators hand over secrets. No error holds anything of an entry but its name's position.
-func loadTokens(path string, log *slog.Logger) ([]token, error) {
+// readPrivateFile reads the tokens file or the sign-on file. A file that others may read is taken, with a warning: hashes of random tokens do not give them away,
+// but who may write the file may let himself in. Not so root's file that its group may read, as orchestrators hand over secrets.
+func readPrivateFile(path, what string, log *slog.Logger) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, fmt.Errorf("open tokens: %w", err)
+		return nil, fmt.Errorf("open %s: %w", what, err)
 	}
 	defer f.Close()
 	if st, err := f.Stat(); err == nil && st.Mode().Perm()&0o077 != 0 && !(st.Mode().Perm()&0o037 == 0 && ownedByRoot(st)) {
-		log.Warn("other users can read the tokens file", "file", path, "mode", st.Mode().Perm().String(), "want", "0600")
+		log.Warn("other users can read the "+what+" file", "file", path, "mode", st.Mode().Perm().String(), "want", "0600")
 	}
 	b, err := io.ReadAll(io.LimitReader(f, maxTokensFile+1))
 	if err != nil {
-		return nil, fmt.Errorf("read tokens: %w", err)
+		return nil, fmt.Errorf("read %s: %w", what, err)
 	}
 	if len(b) > maxTokensFile {
-		return nil, fmt.Errorf("read tokens: %s has more than %d bytes", path, maxTokensFile)
+		return nil, fmt.Errorf("read %s: %s has more than %d bytes", what, path, maxTokensFile)
+	}
+	return b, nil
+}
+
+// loadTokens reads a tokens file. No error holds anything of an entry but its position.
+func loadTokens(path string, log *slog.Logger) ([]token, error) {
+	b, err := readPrivateFile(path, "tokens", log)
+	if err != nil {
+		return nil, err
 	}
 	tokens, err := parseTokens(b)
 	if err != nil {
@@ -104,21 +115,33 @@ func parseTokens(b []byte) ([]token, error) {
 	if len(rows) == 0 {
 		return nil, errors.New("contains no token, so nobody could use the API")
 	}
-	tokens := make([]token, len(rows))
+	tokens, keys := make([]token, len(rows)), listKeys(b)
 	for i, row := range rows {
 		role, ok := parseRole(row.Role)
 		hash, err := hex.DecodeString(row.SHA256)
+		clusters, validClusters := parseScope(row.Clusters, keys[fmt.Sprintf("[%d].clusters", i)])
 		switch {
 		case row.Name == "":
 			return nil, tokenProblem(b, i, "name", "is missing")
 		case !ok:
 			return nil, tokenProblem(b, i, "role", "must be read, operate or admin")
+		case !validClusters:
+			return nil, tokenProblem(b, i, "clusters", wantClusters)
 		case err != nil || len(hash) != sha256.Size:
 			return nil, tokenProblem(b, i, "sha256", "must be 64 hexadecimal digits")
 		}
-		tokens[i] = token{name: row.Name, role: role, hash: [sha256.Size]byte(hash)}
+		tokens[i] = token{name: row.Name, grant: grant{role, clusters}, hash: [sha256.Size]byte(hash)}
 	}
 	return tokens, nil
+}
+
+// listKeys returns the keys of a YAML file, also those without a value.
+func listKeys(file []byte) map[string]bool {
+	keys := map[string]bool{}
+	for _, e := range yamlfile.Entries(file) {
+		keys[e.Key] = true
+	}
+	return keys
 }
 
 // tokenProblem names the line of a field in entry i of a tokens file. If the field is absent, it names the entry's line.
@@ -144,6 +167,26 @@ func findToken(tokens []token, presented string) (token, bool) {
 		return token{}, false
 	}
 	return tokens[found], true
+}
+
+// identifyCaller returns the name and the grants behind a token or a session of single sign-on. An invalid one has no
+// grants. The gateway must have tokens.
+func (a *API) identifyCaller(presented string) (name string, all grants) {
+	if t, ok := findToken(*a.tokens.Load(), presented); ok {
+		return t.name, grants{t.grant}
+	}
+	s := a.signOn.Load()
+	if s == nil {
+		return "", nil
+	}
+	person, ok := s.FindPerson(presented)
+	if !ok {
+		return "", nil
+	}
+	for _, group := range person.Groups {
+		all = append(all, s.groups[group]...)
+	}
+	return person.Name, all
 }
 
 // headerToken carries the token where a reverse proxy uses Authorization for its own login.

@@ -114,7 +114,11 @@ func (a *API) sendCommand(ctx context.Context, in *commandInput) (*answer[client
 	if p != nil {
 		return nil, p
 	}
-	cmd, p := parseCommand(&in.Body, &to.Cluster.Spec.Channel, "body")
+	return a.sendToTarget(ctx, index, to, &in.Body)
+}
+
+func (a *API) sendToTarget(ctx context.Context, index uint64, to Target, body *client.Command) (*answer[client.CommandResult], error) {
+	cmd, p := parseCommand(body, &to.Cluster.Spec.Channel, "body")
 	if p != nil {
 		return nil, p
 	}

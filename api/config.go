@@ -12,8 +12,10 @@ type Config struct {
 	// Address is host:port to listen on; port 0 takes a free one.
 	Address string    `yaml:"address"`
 	TLS     TLSConfig `yaml:"tls"`
-	// TokensFile holds the bearer tokens, hashed: a list of {name, role, sha256}.
+	// TokensFile holds the bearer tokens, hashed: a list of {name, role, sha256, clusters}.
 	TokensFile string `yaml:"tokens_file"`
+	// SignOnFile describes single sign-on for the console. It holds secrets.
+	SignOnFile string `yaml:"sign_on_file"`
 	// Insecure allows an address that is not loopback without TLS or without tokens.
 	Insecure bool `yaml:"insecure"`
 	// MetricsPublic serves /metrics without a token.
@@ -40,6 +42,9 @@ func (c Config) Validate() error {
 	}
 	if (c.TLS.CertFile == "") != (c.TLS.KeyFile == "") {
 		errs = append(errs, errors.New("api.tls: needs both cert_file and key_file, or neither"))
+	}
+	if c.SignOnFile != "" && c.TokensFile == "" {
+		errs = append(errs, errors.New("api.sign_on_file: needs api.tokens_file, so that you have access while the provider is down"))
 	}
 	if err == nil && !isLoopback(host) && !c.Insecure {
 		const or = "; alternatively listen on loopback (api.address: \"127.0.0.1:8080\") or turn this protection off (api.insecure: true)"

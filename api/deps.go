@@ -56,8 +56,9 @@ type DeviceStoredSessions interface {
 // Target is the device that a command is for.
 type Target struct {
 	Key     fsm.DeviceKey
-	Cluster *fsm.Cluster // as the tables have it; not to be changed
-	Node    fsm.Node     // the device's pin or binding, zero when it has none or the node is gone
+	Cluster *fsm.Cluster  // as the tables have it; not to be changed
+	Node    fsm.Node      // the device's pin or binding, zero when it has none or the node is gone
+	Limit   *ClusterLimit // nil unless the caller is limited to clusters
 }
 
 // Command is what a device is to get. QoS and Expiry are settled: the channel's own where the caller left them out.

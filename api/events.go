@@ -127,22 +127,21 @@ func (a *API) followEvents(_ context.Context, in *followEventsInput) (*stream, e
 	}}, nil
 }
 
-// endWithToken ends a stream when its token is revoked or may not read any more.
+// endWithToken ends a stream when its token is revoked or expires, or gets another role or other clusters. ctx is
+// derived from that of the request.
 func (a *API) endWithToken(ctx context.Context, end context.CancelFunc, presented string) {
+	if a.tokens.Load() == nil {
+		return
+	}
 	tick := time.NewTicker(tokenCheck)
 	defer tick.Stop()
-	for seen := a.tokens.Load(); ; {
+	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
-		tokens := a.tokens.Load()
-		if tokens == seen {
-			continue
-		}
-		seen = tokens
-		if t, ok := findToken(*tokens, presented); !ok || t.role < RoleRead {
+		if _, current := a.identifyCaller(presented); !reflect.DeepEqual(current, infoFrom(ctx).grants) {
 			end()
 			return
 		}

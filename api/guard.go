@@ -105,8 +105,8 @@ func (a *API) notAllowed(w http.ResponseWriter, r *http.Request) {
 	writeProblem(w, r, p.with("Allow", strings.Join(allowed, ", ")))
 }
 
-// authorize checks token and role of an operation. It runs before the body is read.
-func (a *API) authorize(role Role) func(huma.Context, func(huma.Context)) {
+// authorize checks token, role and clusters for an operation. It runs before the body is read.
+func (a *API) authorize(role Role, allowsLimited bool) func(huma.Context, func(huma.Context)) {
 	return func(ctx huma.Context, next func(huma.Context)) {
 		r, w := humachi.Unwrap(ctx)
 		info := infoFrom(r.Context())
@@ -116,18 +116,16 @@ func (a *API) authorize(role Role) func(huma.Context, func(huma.Context)) {
 			next(ctx)
 			return
 		}
-		tokens := a.tokens.Load()
-		if tokens == nil { // no tokens configured: Validate saw to it that this is loopback or meant so
+		if a.tokens.Load() == nil { // no tokens configured: Validate saw to it that this is loopback or meant so
 			info.who, info.role, info.grants = "local", RoleAdmin, grants{{role: RoleAdmin}}
 			next(ctx)
 			return
 		}
-		presented, ok := presentedToken(r.Header)
-		var t token
-		if ok {
-			t, ok = findToken(*tokens, presented)
+		var name string
+		if presented, ok := presentedToken(r.Header); ok {
+			name, info.grants = a.identifyCaller(presented)
 		}
-		if !ok {
+		if len(info.grants) == 0 {
 			p := newProblem(http.StatusUnauthorized, client.CodeUnauthorized, "a valid bearer token is needed").with("WWW-Authenticate", `Bearer realm="turnout"`)
 			if r.Header.Values(headerToken) != nil { // after a 401, a browser forgets its password for the proxy
 				p = newProblem(http.StatusForbidden, client.CodeUnauthorized, "a valid token is needed in "+headerToken)
@@ -138,10 +136,14 @@ func (a *API) authorize(role Role) func(huma.Context, func(huma.Context)) {
 			writeProblem(w, r, p)
 			return
 		}
-		info.who, info.token, info.role = t.name, t.name, t.role
-		info.grants = grants{{role: t.role}}
-		if t.role < role {
-			writeProblem(w, r, newProblem(http.StatusForbidden, client.CodeForbidden, "this operation needs the role "+role.String()+"; the token has the role "+t.role.String()))
+		info.who, info.token = name, name
+		info.role, _ = info.grants.highestRoles()
+		if info.role < role {
+			writeProblem(w, r, newProblem(http.StatusForbidden, client.CodeForbidden, "this operation needs the role "+role.String()+"; the token has the role "+info.role.String()))
+			return
+		}
+		if info.scope, _ = info.grants.scopeFor(role); info.scope.limited() && !allowsLimited {
+			writeProblem(w, r, refuseLimited("use this operation"))
 			return
 		}
 		next(ctx)

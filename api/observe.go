@@ -25,9 +25,9 @@ type requestInfo struct {
 	id      string
 	start   time.Time
 	from    string // address of the client
-	who     string // name of the token, "local" if the gateway has none
+	who     string // name of the token or person, "local" if the gateway has none
 	token   string // the same, "" if the gateway has none
-	role    Role   // of the token; admin if the gateway has none
+	role    Role   // the highest in any cluster; admin if the gateway has none
 	grants  grants // all that the caller may do
 	scope   scope  // where the caller may use this operation
 	audited bool   // a write, or a read that leaves a line all the same

@@ -64,7 +64,8 @@ func register[I, O any](a *API, role Role, op huma.Operation, handler func(conte
 		op.Security = []map[string][]string{{"bearer": {role.String()}}}
 	}
 	a.describeProblems(&op)
-	op.Middlewares = append(op.Middlewares, a.authorize(role), conditions)
+	limitedHandler, allowsLimited := a.findLimitedHandler(op.OperationID, handler).(func(context.Context, *I) (*O, error))
+	op.Middlewares = append(op.Middlewares, a.authorize(role, allowsLimited), conditions)
 	if op.Metadata[readsTables] != nil {
 		describeRead(&op)
 		op.Middlewares = append(op.Middlewares, a.readTables)
@@ -79,7 +80,11 @@ func register[I, O any](a *API, role Role, op huma.Operation, handler func(conte
 		op.Middlewares = append(op.Middlewares, noBody)
 	}
 	huma.Register(a.huma, op, func(ctx context.Context, in *I) (*O, error) {
-		out, err := handler(ctx, in)
+		serve := handler
+		if scopeFrom(ctx).limited() {
+			serve = limitedHandler
+		}
+		out, err := serve(ctx, in)
 		if err != nil {
 			return nil, refusal(err, false)
 		}

@@ -16,6 +16,10 @@ func CheckFiles(c Config) error {
 		_, err := loadTokens(c.TokensFile, slog.New(slog.DiscardHandler))
 		errs = append(errs, err)
 	}
+	if c.SignOnFile != "" {
+		_, err := loadSignOn(c.SignOnFile, slog.New(slog.DiscardHandler))
+		errs = append(errs, err)
+	}
 	return errors.Join(errs...)
 }
 
@@ -30,6 +34,9 @@ func (a *API) Reload() error {
 func (a *API) Files(each func(what string, reload func() error, paths ...string)) {
 	if a.opts.Config.TokensFile != "" {
 		each("API tokens", a.reloadTokens, a.opts.Config.TokensFile)
+	}
+	if a.opts.Config.SignOnFile != "" {
+		each("single sign-on", a.reloadSignOn, a.opts.Config.SignOnFile)
 	}
 	if a.certificate != nil {
 		each("API certificate", a.certificate.reload, a.opts.Config.TLS.CertFile, a.opts.Config.TLS.KeyFile)

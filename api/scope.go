@@ -10,6 +10,19 @@ import (
 // scope lists the clusters whose devices a request may see or change. Only nil means no limit.
 type scope []fsm.ClusterName
 
+const wantClusters = "must list names of clusters; leave the key out to allow the whole fleet"
+
+// parseScope reads the key "clusters" of a file. A key that is present but empty must not mean the whole fleet.
+func parseScope(names []string, present bool) (s scope, ok bool) {
+	for _, name := range names {
+		if !fsm.ClusterName(name).Valid() {
+			return nil, false
+		}
+		s = append(s, fsm.ClusterName(name))
+	}
+	return s, len(s) > 0 || names == nil && !present
+}
+
 // scopeFrom returns the clusters in which the caller has the role of the running operation.
 func scopeFrom(ctx context.Context) scope { return infoFrom(ctx).scope }
 
@@ -72,4 +85,15 @@ func (all grants) scopeFor(role Role) (s scope, ok bool) {
 	}
 	slices.Sort(s)
 	return slices.Compact(s), len(s) > 0
+}
+
+// highestRoles returns the highest role in any cluster, and the highest one without a limit.
+func (all grants) highestRoles() (anywhere, everywhere Role) {
+	for _, g := range all {
+		anywhere = max(anywhere, g.role)
+		if !g.clusters.limited() {
+			everywhere = max(everywhere, g.role)
+		}
+	}
+	return anywhere, everywhere
 }

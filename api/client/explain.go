@@ -19,7 +19,7 @@ type ExplainNode struct {
 type Explanation struct {
 	Key        string        `json:"key"`
 	DerivedKey *string       `json:"derived_key,omitempty" doc:"Key that the identity template makes of the synthetic CONNECT"`
-	Verdict    string        `json:"verdict" doc:"route or refuse"`
+	Verdict    string        `json:"verdict" doc:"route or refuse; unknown if the answer is outside the clusters of a limited token"`
 	Reason     string        `json:"reason" doc:"What decided: blocked, assigned, placed, policy, unknown, no_node ..."`
 	Detail     string        `json:"detail,omitempty" doc:"How it was decided, in sentences"`
 	Steps      []string      `json:"steps,omitempty" doc:"The sentences of detail"`

@@ -429,6 +429,16 @@ type AlarmList struct {
 type Token struct {
 	Name string `json:"name,omitempty" doc:"Missing if the gateway has no tokens"`
 	Role string `json:"role" enum:"read,operate,admin" doc:"What the token may do; admin if the gateway has no tokens"`
+
+	Limits *TokenLimits `json:"limits,omitempty" doc:"Set if the role holds only for the devices of some clusters"`
+}
+
+// TokenLimits lists for each role the clusters in which the caller has at least that role.
+type TokenLimits struct {
+	FleetRole string   `json:"fleet_role,omitempty" enum:"read,operate" doc:"A lower role that holds without a limit; it has no list"`
+	Read      []string `json:"read,omitempty"`
+	Operate   []string `json:"operate,omitempty"`
+	Admin     []string `json:"admin,omitempty"`
 }
 
 // Readiness is the answer of /readyz.

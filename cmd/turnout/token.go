@@ -6,6 +6,9 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"regexp"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -18,13 +21,18 @@ func (a *app) tokenCommand() *cobra.Command {
 
 func (a *app) tokenNew() *cobra.Command {
 	var name, role string
+	var clusters []string
 	c := &cobra.Command{
 		Use: "new", Short: "Create a token and the line for the tokens file of the gateways", Args: cobra.NoArgs,
 		Long: `Create a random token. The first line of the output is the token, for the file in --token-file; it cannot be shown again. The second line
-contains its hash, for the file in api.tokens_file on every gateway. The command contacts no gateway.`,
+contains its hash, for the file in api.tokens_file on every gateway. The command contacts no gateway.
+
+With --clusters, the token can only find, list, trace, command, disconnect and block the devices of those clusters, and read their logs and routes.
+Upgrade all gateways first: a release without such limits refuses the whole tokens file.`,
 	}
 	c.Flags().StringVar(&name, "name", "", "`NAME` of the person or program that uses the token, for the audit log")
 	choiceFlag(c, &role, "role", "", "what the token may do", "read", "operate", "admin")
+	c.Flags().StringSliceVar(&clusters, "clusters", nil, "limit the token to the devices of the clusters with these `NAMES`, separated by commas")
 	for _, flag := range []string{"name", "role"} {
 		if err := c.MarkFlagRequired(flag); err != nil {
 			panic("the flag was added above: " + err.Error())
@@ -34,6 +42,14 @@ contains its hash, for the file in api.tokens_file on every gateway. The command
 		if name == "" || !printable(name) {
 			return usageError("--name must be printable text")
 		}
+		limit := ""
+		if c.Flags().Changed("clusters") {
+			valid := regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`) // as fsm.ClusterName
+			if len(clusters) == 0 || slices.ContainsFunc(clusters, func(n string) bool { return !valid.MatchString(n) }) {
+				return usageError("--clusters must be names of clusters, such as west,east")
+			}
+			limit = `, clusters: ["` + strings.Join(clusters, `", "`) + `"]`
+		}
 		token, err := newToken()
 		if err != nil {
 			return err
@@ -42,7 +58,7 @@ contains its hash, for the file in api.tokens_file on every gateway. The command
 		if err != nil {
 			return fmt.Errorf("make token: %w", err)
 		}
-		_, err = fmt.Fprintf(a.stdout, "%s\n- {name: %s, role: %s, sha256: %s}\n", token, quoted, role, client.HashToken(token))
+		_, err = fmt.Fprintf(a.stdout, "%s\n- {name: %s, role: %s%s, sha256: %s}\n", token, quoted, role, limit, client.HashToken(token))
 		return err
 	})
 	return c
@@ -61,7 +77,11 @@ func (a *app) tokenShow() *cobra.Command {
 		if a.output == outputJSON {
 			return a.printJSON(t)
 		}
-		return a.printFields([]field{{"name", t.Name}, {"role", t.Role}})
+		fields := []field{{"name", t.Name}, {"role", t.Role}}
+		if t.Limits != nil {
+			fields = append(fields, field{"clusters", strings.Join(t.Limits.Read, ", ")})
+		}
+		return a.printFields(fields)
 	})
 }
 

@@ -34,6 +34,7 @@ func (s *Service) findDevice(ctx context.Context, key fsm.DeviceKey) locator.Whe
 func (s *Service) chooseTarget(to api.Target, found locator.Whereabouts, carried fsm.Place) channel.Target {
 	topo := s.o.Tables.Topology()
 	record, _ := s.o.Tables.Device(to.Key)
+	record = to.Limit.Narrow(topo, record)
 	facts := locator.Facts{Key: to.Key, Home: locator.FindHome(topo, &record), Found: found, Carried: carried, Explain: s.o.Explain}
 	if facts.Recorded = facts.Home.Cluster != nil; !facts.Recorded {
 		facts.Home.Cluster = to.Cluster

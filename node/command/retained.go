@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/internal/channel"
 	"github.com/turnout-mqtt/turnout/node/internal/locator"
@@ -22,7 +23,7 @@ func (s *Service) noteRetained(ctx context.Context, key fsm.DeviceKey, at fsm.Pl
 // deleteElsewhere repeats the deletion of a retained command at the device's home and fallback. If nothing carries the
 // device's retained messages, it would find the command there again. r is the result at the target.
 func (s *Service) deleteElsewhere(
-	ctx context.Context, t channel.Target, found locator.Whereabouts, subtopic string, r driver.Result,
+	ctx context.Context, limit *api.ClusterLimit, t channel.Target, found locator.Whereabouts, subtopic string, r driver.Result,
 ) driver.Result {
 	topo := s.o.Tables.Topology()
 	record, _ := s.o.Tables.Device(t.Key)
@@ -34,7 +35,7 @@ func (s *Service) deleteElsewhere(
 		home = fsm.Place{Cluster: h.Cluster.ID, Node: h.Node}
 	}
 	done := []fsm.Place{{Cluster: t.Cluster.ID, Node: t.Node.ID}}
-	for _, at := range append([]fsm.Place{home}, s.listReplyPlaces(t, found)...) {
+	for _, at := range s.keepAllowedPlaces(limit, append([]fsm.Place{home}, s.listReplyPlaces(t, found)...)) {
 		there := t
 		there.Cluster = topo.ClusterByID(at.Cluster)
 		isDone := func(other fsm.Place) bool { return channel.SharesRetained(topo, at, other) }

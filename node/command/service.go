@@ -112,7 +112,7 @@ func (s *Service) runIfOpen(id string, work func() client.CommandResult) client.
 func (s *Service) Send(ctx context.Context, to api.Target, cmd api.Command) client.CommandResult {
 	var topic string // it is not stored with the ID, so that the devices of a batch share one stored result
 	result := s.runIfOpen(cmd.ID, func() client.CommandResult {
-		return s.ids.sendOnce(ctx, to.Key, cmd, func() client.CommandResult {
+		return s.ids.sendOnce(ctx, claimKey(to), cmd, func() client.CommandResult {
 			result, reply := s.publishCommand(ctx, to, cmd)
 			if reply != nil {
 				awaitReply(ctx, reply, cmd.WaitReply, &result)
@@ -162,7 +162,11 @@ func (s *Service) publishCommand(
 		return rejectCommand(err.Error()), nil
 	}
 	defer done()
+	found, at = s.hideOtherTenants(to, found, at)
 	target := s.chooseTarget(to, found, at)
+	if !to.Limit.Allows(s.o.Tables.Topology(), target.Cluster.ID) {
+		return rejectCommand("the device's messages go to a broker outside your clusters at present"), nil
+	}
 	var topic string
 	if cmd.Retain || cmd.Subtopic != "" { // Publish checks all that concerns a plain command
 		var why string
@@ -171,7 +175,7 @@ func (s *Service) publishCommand(
 		}
 	}
 	converted := convertCommand(cmd)
-	converted.ReplyPlaces = func() []fsm.Place { return s.listReplyPlaces(target, found) }
+	converted.ReplyPlaces = func() []fsm.Place { return s.keepAllowedPlaces(to.Limit, s.listReplyPlaces(target, found)) }
 	d := s.o.Channels.Publish(ctx, target, converted)
 	if target.Parts.ClientID == "" && target.Cluster.Spec.Channel.Kind == fsm.ChannelEMQX {
 		d.Result = channel.WithoutProof(d.Result)
@@ -185,7 +189,7 @@ func (s *Service) publishCommand(
 	case at != fsm.Place{}:
 		s.noteRetained(ctx, to.Key, at, topic, cmd.Payload)
 	case len(cmd.Payload) == 0:
-		d.Result = s.deleteElsewhere(ctx, target, found, cmd.Subtopic, d.Result)
+		d.Result = s.deleteElsewhere(ctx, to.Limit, target, found, cmd.Subtopic, d.Result)
 	}
 	result := client.CommandResult{
 		Outcome: string(d.Outcome), Detail: d.Detail, Cluster: string(target.Cluster.Name), Node: string(d.Node.Name),

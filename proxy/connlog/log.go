@@ -156,7 +156,9 @@ func (s *store) newDevice(hash uint64) *device {
 func (d *device) add(e *Entry, k *kind) (isNew bool) {
 	if e.Event == Ended && e.Username == "" { // sessions do not keep it
 		for i := len(d.entries) - 1; i >= 0 && e.Username == ""; i-- {
-			e.Username = d.entries[i].username
+			if e.Cluster == "" || d.entries[i].cluster == e.Cluster { // another tenant may use the same key
+				e.Username = d.entries[i].username
+			}
 		}
 	}
 	i := slices.IndexFunc(d.entries, func(o record) bool { return o.alike(e, k) })

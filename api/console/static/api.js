@@ -19,11 +19,12 @@ const ranks = { read: 1, operate: 2, admin: 3 }
 
 // user is who is signed in. A gateway without tokens lets everybody do everything.
 // role is the highest one in any cluster, and fleetRole the one without a limit. Without that, clusters lists all that the user sees.
-export const user = { name: '', role: '', fleetRole: '', clusters: /** @type {string[] | null} */ (null) }
+export const user = { name: '', role: '', fleetRole: '', limits: /** @type {Record<string, string[]> | null} */ (null),
+  clusters: /** @type {string[] | null} */ (null) }
 
 // can reports whether the user has at least this role: read, operate or admin. Pages leave out what the user cannot do.
-// For operate-devices and admin-devices, it is enough to have the role in some clusters.
-export const can = role => ranks[role.endsWith('-devices') ? user.role : user.fleetRole] >= ranks[role.replace('-devices', '')]
+// For read, operate-devices and admin-devices, it is enough to have the role in some clusters.
+export const can = role => ranks[role === 'read' || role.endsWith('-devices') ? user.role : user.fleetRole] >= ranks[role.replace('-devices', '')]
 
 // signIn takes a token, or with null the one of this tab. It is kept until the tab is closed, and is sent in a header only.
 export async function signIn(token) {
@@ -31,6 +32,7 @@ export async function signIn(token) {
   const found = await get('/v1/token')
   user.name = found.name || ''
   user.role = found.role
+  user.limits = found.limits || null
   user.fleetRole = found.limits ? found.limits.fleet_role || '' : found.role
   user.clusters = user.fleetRole ? null : found.limits.read
 }

@@ -1,9 +1,9 @@
 // What happens in the fleet, as it happens. There is one stream for each tab, and none while nobody looks at it: browsers open only six connections to a
 // gateway.
-import { send } from './api.js'
+import { send, user } from './api.js'
 
 const silence = 40_000 // a gateway sends something every 15 s
-const firstWait = 1000, longestWait = 15_000
+const firstWait = 1000, longestWait = 15_000, pollPause = 5000
 
 let wanted = null // {query, take}
 let current = null // AbortController of the stream
@@ -49,7 +49,7 @@ addEventListener('online', restart)
 async function run(mine, signal) {
   for (let wait = firstWait; !signal.aborted; wait = Math.min(2 * wait, longestWait)) {
     try {
-      await read(mine, signal, () => { wait = firstWait; say('live') })
+      await (user.clusters ? poll : read)(mine, signal, () => { wait = firstWait; say('live') })
     } catch (error) {
       if (signal.aborted || error.status === 401) return
       say('lost', error.message)
@@ -58,6 +58,15 @@ async function run(mine, signal) {
       const timer = setTimeout(done, wait)
       signal.addEventListener('abort', () => { clearTimeout(timer); done() }, { once: true })
     })
+  }
+}
+
+// poll stands in for the stream, which a user who is limited to clusters cannot read.
+async function poll(_mine, signal, alive) {
+  while (!signal.aborted) {
+    await (await send('GET', '/v1/token', { signal, seconds: silence / 1000 })).text()
+    alive()
+    await new Promise(done => { setTimeout(done, pollPause) })
   }
 }
 

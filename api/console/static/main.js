@@ -4,6 +4,7 @@ import { base, get, signIn, signOut, user } from './api.js'
 import { time } from './format.js'
 import { form } from './form.js'
 import { follow, onState, stop } from './live.js'
+import { finishSignOn, offersSignOn, startSignOn } from './signon.js'
 import { button, gatewayNames, head, problem, root, status } from './ui.js'
 
 // pages has every view: its address below /console, its file in views/, and its name in the menu. A part of an address that begins with a colon is a parameter.
@@ -30,6 +31,19 @@ const pages = [
   { path: '/settings', file: 'settings', name: 'Settings' },
 ]
 
+// mayOpen keeps a user who is limited to clusters on the pages of devices.
+const mayOpen = p => !user.clusters || p.path.startsWith('/devices')
+
+// describeAccess says what the user may do, and where.
+function describeAccess() {
+  const parts = user.fleetRole ? [{ read: 'read', operate: 'operate', admin: 'do everything' }[user.fleetRole]] : []
+  const { read = [], operate = [] } = user.limits || {}
+  const onlyRead = read.filter(name => !operate.includes(name))
+  if (onlyRead.length) parts.push('read in ' + onlyRead.join(', '))
+  if (operate.length) parts.push('operate in ' + operate.join(', '))
+  return 'may ' + parts.join(user.fleetRole ? ' everything, and ' : ', and ')
+}
+
 const app = document.getElementById('app')
 let page = null // the open page
 let main, menu, connection
@@ -37,8 +51,8 @@ let main, menu, connection
 function frame() {
   main = h('main', { id: 'main' })
   connection = h('div', { class: 'connection', role: 'status' })
-  menu = h('nav', { id: 'menu', 'aria-label': 'Pages' }, h('ul', pages.filter(p => p.name).map(p => h('li', h('a', { href: root + (p.path === '/' ? '' : p.path) }, p.name)))),
-    user.name ? h('div', { class: 'user' }, h('span', { title: user.name }, user.name), h('span', { class: 'muted' }, `may ${{ read: 'read', operate: 'operate', admin: 'do everything' }[user.role]}`),
+  menu = h('nav', { id: 'menu', 'aria-label': 'Pages' }, h('ul', pages.filter(p => p.name && mayOpen(p)).map(p => h('li', h('a', { href: root + (p.path === '/' ? '' : p.path) }, p.name)))),
+    user.name ? h('div', { class: 'user' }, h('span', { title: user.name }, user.name), h('span', { class: 'muted' }, describeAccess()),
       button('Sign out', () => { signOut(); start() })) : null)
   const toggle = h('button', { type: 'button', class: 'menu', 'aria-controls': 'menu', 'aria-expanded': 'false', onclick: () => open(menu.classList.toggle('open')) }, 'Menu')
   const open = on => toggle.setAttribute('aria-expanded', on)
@@ -50,6 +64,10 @@ function frame() {
 // show opens the page that the address means.
 async function show() {
   const path = location.pathname.slice(root.length).replace(/\/+$/, '') || '/'
+  if (path === '/' && user.clusters) {
+    history.replaceState(null, '', root + '/devices')
+    return show()
+  }
   let found, parts
   for (const p of pages) {
     parts = match(p.path, path)
@@ -65,6 +83,10 @@ async function show() {
   }
   if (!found) {
     main.replaceChildren(head('There is no such page', { note: 'The menu has all pages.' }))
+    return
+  }
+  if (!mayOpen(found)) {
+    main.replaceChildren(head('You cannot open this page', { note: `Your access is limited to the devices of ${user.clusters.join(', ')}.` }))
     return
   }
   follow()
@@ -176,7 +198,10 @@ async function learnOthers() {
   others = list.items.filter(g => !g.self && g.api_address).sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
 }
 
-function signInPage() {
+async function signInPage(failure) {
+  const outcome = h('div', failure ? problem(failure) : null)
+  const onclick = () => startSignOn().catch(error => replace(outcome, problem(error)))
+  const signOn = await offersSignOn() ? h('button', { type: 'button', class: 'primary', onclick }, 'Use single sign-on') : null
   const box = form({
     fields: [{ name: 'token', label: 'Token', type: 'password', required: true, hint: 'From turnout token new. It stays in this tab and is forgotten when you close it.' }],
     action: 'Sign in',
@@ -188,24 +213,24 @@ function signInPage() {
       begin()
     },
   })
-  app.replaceChildren(h('main', { class: 'sign-in' }, h('h1', 'Turnout'), box))
+  app.replaceChildren(h('main', { class: 'sign-in' }, h('h1', 'Turnout'), signOn, signOn || failure ? outcome : null, box))
   box.querySelector('input').focus()
 }
 
 function begin() {
   frame()
-  learnOthers().catch(() => {})
+  if (!user.clusters) learnOthers().catch(() => {})
   show()
 }
 
-// start signs in with the token of this tab, if there is one.
-async function start() {
+// start signs in with the token of this tab, if there is one. failure says why single sign-on has just failed.
+async function start(failure) {
   stop()
   page?.leave()
   try {
     await signIn(null)
   } catch (error) {
-    if (error.status === 401) return signInPage()
+    if (error.status === 401) return signInPage(failure)
     app.replaceChildren(h('main', { class: 'sign-in' }, h('h1', 'Turnout'), problem(error), h('p', { class: 'muted' }, 'The console tries again every few seconds.')))
     setTimeout(start, 3000)
     return
@@ -214,4 +239,4 @@ async function start() {
 }
 
 addEventListener('signed-out', () => { signOut(); start() })
-start()
+finishSignOn().then(start, start)

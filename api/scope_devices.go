@@ -1,0 +1,111 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+func errNoDevice() error { return fsm.NewError(fsm.CodeNotFound, "key", "no such device") }
+
+// findOwnRecord returns a record as the caller may see it.
+func (a *API) findOwnRecord(ctx context.Context, key fsm.DeviceKey) (fsm.Device, bool) {
+	d, _ := a.tables.Device(key)
+	return scopeFrom(ctx).narrowDevice(a.tables.Topology(), d)
+}
+
+// ownsWholeKey reports whether all tenants of a record are within the scope.
+func (s scope) ownsWholeKey(topo *fsm.Topology, d fsm.Device) bool {
+	for _, home := range d.Others.All() {
+		if topo.ClusterByID(home.Cluster) != nil && !s.allowsID(topo, home.Cluster) {
+			return false
+		}
+	}
+	return s.allowsID(topo, d.Cluster)
+}
+
+func (a *API) listOwnDevices(ctx context.Context, in *listDevicesInput) (*answer[client.DevicePage], error) {
+	if p := checkClusterParam(ctx, in.Cluster); p != nil {
+		return nil, p
+	}
+	return a.listDevices(ctx, in) // it narrows each record before it counts
+}
+
+// getOwnDevice leaves out the device's moves, because they name other clusters.
+func (a *API) getOwnDevice(ctx context.Context, in *DevicePath) (*answer[client.Device], error) {
+	key, p := in.key()
+	if p != nil {
+		return nil, p
+	}
+	index := a.tables.Index()
+	d, ok := a.findOwnRecord(ctx, key)
+	if !ok {
+		return nil, errNoDevice()
+	}
+	return record(index, d.Version, deviceJSON(a.tables.Topology(), d)), nil
+}
+
+func (a *API) blockOwnDevice(ctx context.Context, in *patchDeviceInput) (*answer[client.WriteResult], error) {
+	if b := in.Body; b.Blocked == nil || b != (client.DevicePatch{Blocked: b.Blocked, Close: b.Close}) {
+		return nil, refuseLimited("change more of a device than its block")
+	}
+	key, p := in.key()
+	if p != nil {
+		return nil, p
+	}
+	want, p := in.CreateParams.version()
+	if p != nil {
+		return nil, p
+	}
+	a.catchUpBriefly(ctx)
+	d, _ := a.tables.Device(key)
+	s, topo := scopeFrom(ctx), a.tables.Topology()
+	if _, ok := s.narrowDevice(topo, d); !ok {
+		return nil, errNoDevice()
+	}
+	live, err := a.opts.Sessions.ListSessions(ctx, SessionQuery{Key: key, Limit: maxFound})
+	if err != nil {
+		return nil, err
+	}
+	if !s.ownsWholeKey(topo, d) || slices.ContainsFunc(live.Items, s.hidesSession) { // a block holds for all tenants
+		return nil, refuseLimited("block or unblock this key; ask an operator of the whole fleet")
+	}
+	if want != nil && *want != d.Version {
+		return nil, refusal(fsm.NewError(fsm.CodeConflict, "version", "the device has another version"), true)
+	}
+	in.IfMatch = etag(d.Version) // the write fails if the device leaves the scope meanwhile
+	return a.patchDevice(ctx, in)
+}
+
+// explainOwnRoute gives the decision without its steps, which name the rules and clusters of others.
+func (a *API) explainOwnRoute(ctx context.Context, in *explainInput) (*answer[client.Explanation], error) {
+	whole, err := a.explainRoute(ctx, in)
+	if err != nil {
+		return nil, err
+	}
+	e, key := whole.Body, in.Key
+	if e.DerivedKey != nil {
+		key = *e.DerivedKey
+	}
+	out := client.Explanation{Key: e.Key, DerivedKey: e.DerivedKey, Index: e.Index, Nodes: []client.ExplainNode{}}
+	d, own := a.findOwnRecord(ctx, fsm.DeviceKey(key))
+	out.Verdict, out.Reason, out.Recorded = "unknown", "limited_access", own
+	switch {
+	case !own:
+		out.Detail = "Your clusters have no record of this device."
+	case d.Blocked:
+		out.Verdict, out.Reason, out.Detail = e.Verdict, e.Reason, "The record of this device says that it is blocked."
+	case e.Cluster == "":
+		out.Verdict, out.Reason, out.Detail = e.Verdict, e.Reason, "The gateway refuses the device."
+	case scopeFrom(ctx).allows(e.Cluster):
+		out.Verdict, out.Reason, out.Cluster, out.Nodes, out.WouldBind = e.Verdict, e.Reason, e.Cluster, e.Nodes, e.WouldBind
+		out.Detail = fmt.Sprintf("The gateway chooses the cluster %q.", e.Cluster)
+	default:
+		out.Detail = "What is known here does not lead to your clusters. The listener or user name of the connection may."
+	}
+	out.Steps = []string{out.Detail}
+	return list(e.Index, out), nil
+}
