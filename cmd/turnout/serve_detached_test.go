@@ -107,10 +107,15 @@ func (g *siteGateway) wantDetached(text string) {
 }
 
 func copyDirectory(t *testing.T, dir string) string {
-	clone := t.TempDir()
-	if err := os.CopyFS(clone, os.DirFS(dir)); err != nil {
-		t.Fatal(err)
-	}
+	var clone string
+	await.True(t, "a copy during which the gateway renames no file", func() bool {
+		clone = t.TempDir()
+		err := os.CopyFS(clone, os.DirFS(dir))
+		if err != nil && !os.IsNotExist(err) {
+			t.Fatal(err)
+		}
+		return err == nil
+	})
 	keys, _ := filepath.Glob(filepath.Join(clone, "tls", "*"))
 	for _, key := range keys {
 		if err := os.Chmod(key, 0o600); err != nil {

@@ -14,14 +14,15 @@ import (
 func TestDeadBrokerIsOneProblem(t *testing.T) {
 	t.Parallel()
 	s := startStand(t, fleet.Options{Applications: true})
-	s.addSeparateCluster("east", false)
-	s.startBrokers("west")
-	broker := s.brokers["west"].Nodes()[0]
-	s.written("add west", func() error {
-		spec := client.ClusterSpec{Driver: "static", Addresses: map[string]string{"w1": s.brokers["west"].Overrides()[broker.Name()]}}
-		_, err := s.api().PutCluster(s.ctx, "west", spec, client.WriteOptions{WaitAll: true})
-		return err
-	})
+	for cluster, node := range map[string]string{"west": "w1", "east": "e1"} {
+		s.startBrokers(cluster)
+		address := s.brokers[cluster].Overrides()[s.brokers[cluster].Nodes()[0].Name()]
+		s.written("add "+cluster, func() error {
+			spec := client.ClusterSpec{Driver: "static", Addresses: map[string]string{node: address}}
+			_, err := s.api().PutCluster(s.ctx, cluster, spec, client.WriteOptions{WaitAll: true})
+			return err
+		})
+	}
 	s.written("connect the application", func() error {
 		backend, err := harness.ConnectDevice(s.ctx, harness.DeviceOptions{
 			Address: s.fleet.Gateways()[1].Applications(), ClientID: evil + disguised, Subscribe: []string{"devices/+/up"},
@@ -31,7 +32,7 @@ func TestDeadBrokerIsOneProblem(t *testing.T) {
 		}
 		return err
 	})
-	s.must(broker.Stop())
+	s.must(s.brokers["west"].Nodes()[0].Stop())
 	var b *browser
 	for _, w := range windows {
 		b = newBrowser(t, s.ctx, s.fleet.Gateways()[0].URL(), w)
