@@ -134,17 +134,16 @@ func (w *world) traceReconnects() {
 	}
 	d := w.connectClient(address(1), o)
 	w.must(d.Publish(w.ctx, harness.Message{Topic: "up", Payload: []byte("CONTENT-up"), QoS: 2}))
-	d.Disconnect()
-	expect(`gw-2 .* in  CONNECT .*username=ana password=\(hidden\)`, "accepted by plain/n", "out CONNACK", "filter=down",
-		"granted QoS 1", "in  PUBLISH .*topic=up qos=2 .*payload_bytes=10", "out PUBCOMP", "in  DISCONNECT", "ended: ")
-	w.await("the binding", func() error {
-		for _, g := range w.gateways {
-			if record, err := g.api.Device(w.ctx, "pump"); record.Binding == nil {
-				return fmt.Errorf("%+v, %v", record, err)
-			}
+	w.await("the noted subscription", func() error {
+		page, err := w.gateways[0].api.DeviceSessions(w.ctx, "pump")
+		if found := page.Items; len(found) != 1 || found[0].Subscriptions == nil || len(found[0].Subscriptions.Items) == 0 {
+			return fmt.Errorf("%+v, %v", found, err)
 		}
 		return nil
 	})
+	d.Disconnect()
+	expect(`gw-2 .* in  CONNECT .*username=ana password=\(hidden\)`, "accepted by plain/n", "out CONNACK", "filter=down",
+		"granted QoS 1", "in  PUBLISH .*topic=up qos=2 .*payload_bytes=10", "out PUBCOMP", "in  DISCONNECT", "ended: ")
 
 	backend := w.connectClient(w.brokers[0].Address(), harness.DeviceOptions{ClientID: "direct"})
 	w.must(backend.Publish(w.ctx, harness.Message{Topic: "down", Payload: []byte("CONTENT-queued"), QoS: 1}))
