@@ -1,6 +1,6 @@
 // A command to one device, and its reply.
 import { h, replace } from '../dom.js'
-import { call, url } from '../api.js'
+import { call, can, url } from '../api.js'
 import { ask } from '../form.js'
 import { deviceName, time, words } from '../format.js'
 import { facts, sentence, status } from '../ui.js'
@@ -15,7 +15,7 @@ const outcomes = {
 
 const fields = [
   { name: 'payload', label: 'Payload', type: 'textarea', rows: 5 },
-  { name: 'subtopic', label: 'Subtopic',
+  { name: 'subtopic', label: 'Subtopic', when: () => can('operate'), // not with a token that is limited to clusters
     hint: 'Levels below the device’s own topic, such as config. Empty: the cluster’s command topic.' },
   { name: 'wait_reply', label: 'Wait for a reply', type: 'select', options: [{ value: '', label: 'no' }, '5s', '15s', '45s'] },
   { name: 'qos', label: 'QoS', type: 'select', options: [{ value: '', label: 'that of the channel' }, '0', '1'] },
