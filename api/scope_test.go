@@ -1,6 +1,7 @@
 package api_test
 
 import (
+	"encoding/json"
 	"net/http"
 	"regexp"
 	"slices"
@@ -119,3 +120,22 @@ groups:
 - name: support
   role: read
 `
+
+func TestLimitedPagesSkipForeignClusters(t *testing.T) {
+	g := rigWithSession(t, func(o *api.Options) { o.Config.TokensFile = writeLimitedToken(t, "[west, east]") })
+	for _, name := range []fsm.ClusterName{"east", "north"} {
+		g.must(t, &fsm.PutCluster{Name: name, Spec: g.tables.Topology().Cluster("west").Spec})
+	}
+	for _, c := range []struct{ cursor, fleetNext, wantAsked, wantNext string }{
+		{"", "7", "east:", "east:7"}, {"east:7", "", "east:7", "west:"}, {"west:", "", "west:", ""},
+	} {
+		g.sessions.page.NextCursor = c.fleetNext
+		_, _, body := g.do(t, call{method: "GET", path: "/v1/sessions?limit=1&cursor=" + c.cursor, token: westToken})
+		var page client.SessionPage
+		err := json.Unmarshal([]byte(body), &page)
+		asked := string(g.tables.Topology().ClusterByID(g.sessions.query.Cluster).Name) + ":" + g.sessions.query.Cursor
+		if err != nil || asked != c.wantAsked || page.NextCursor != c.wantNext {
+			t.Errorf("%+v: asked %s, got %s", c, asked, body)
+		}
+	}
+}
