@@ -133,8 +133,12 @@ func streamThroughUpgrades(t *testing.T, r *rand.Rand) {
 	}
 	var streaming sync.WaitGroup
 	verdicts, ends, sizes := make(chan error, 4*len(kinds)), [][2]net.Conn{}, map[string][2]uint64{}
+	messages := map[string]uint64{} // by the name of the stream
 	stream := func(name string, from, to net.Conn, flush func()) uint64 {
 		data, stall := randomPublishes(r, 600<<10), r.IntN(2)*(len(rounds)-1)
+		var counts mqtt.Counts
+		new(mqtt.Framer).Feed(data, &counts)
+		messages[name] = counts.Packets[mqtt.PUBLISH]
 		cuts := []int{0, len(data)}
 		for len(cuts) <= len(rounds) {
 			cuts = append(cuts, r.IntN(len(data)))
@@ -181,6 +185,7 @@ func streamThroughUpgrades(t *testing.T, r *rand.Rand) {
 	streaming.Wait()
 	for i, s := range want {
 		want[i].FromDevice, want[i].ToDevice = sizes[s.ClientID][0], sizes[s.ClientID][1]
+		want[i].Messages = [2]uint64{messages["from "+s.ClientID], messages["to "+s.ClientID]}
 	}
 	eventually(t, "the same sessions with all bytes counted", func() bool { return slices.Equal(x.listSessions(), want) })
 	for _, s := range want {
