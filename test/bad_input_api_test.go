@@ -302,7 +302,8 @@ func TestTokensAndRoles(t *testing.T) {
 	}
 	type operation struct{ method, path, role string }
 	operations := []operation{{"GET", "/metrics", "read"}}
-	fill := strings.NewReplacer("{cluster}", "none", "{node}", "none", "{key}", "none", "{gateway}", "none")
+	fill := strings.NewReplacer("{cluster}", "none", "{node}", "none", "{key}", "none", "{gateway}", "none",
+		"/trace", "/trace?duration=1ms") // a trace would otherwise run for minutes
 	for path, methods := range api.Paths {
 		for method, raw := range methods {
 			var op struct {
