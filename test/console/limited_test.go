@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -63,8 +64,21 @@ func TestLimitedToken(t *testing.T) {
 		b.sees("Your clusters have no record", "Not connected")
 		b.open("/rules")
 		b.sees("limited to the devices of west")
+		newBrowser(t, s.ctx, s.fleet.Gateways()[0].URL(), w).createsToken(w)
 	}
 	s.checkSharedKey()
+}
+
+func (b *browser) createsToken(w window) {
+	b.open("/settings")
+	b.clicks("New token")
+	b.types("Name", `<b>"night"`)
+	b.types("Limit to clusters", "west, east")
+	b.clicks("Create")
+	b.sees("It cannot be shown again")
+	token := regexp.MustCompile(`turnout_[0-9a-f]{64}`).FindString(b.text())
+	b.sees(`- {name: "<b>\"night\"", role: read, clusters: ["west","east"], sha256: "` + client.HashToken(token) + `"}`)
+	b.looksAt(w, "new-token")
 }
 
 // connectTenant connects the device "meter" with a user name that a rule leads to the cluster of the same name.

@@ -5,6 +5,7 @@ import { count, number, span } from '../format.js'
 import { act, ask } from '../form.js'
 import { follow } from '../live.js'
 import { at, button, facts, head, notice, section, status } from '../ui.js'
+import { showTokens } from './newtoken.js'
 
 const fallbacks = [{ value: 'refuse', label: 'are refused' }, { value: 'cluster', label: 'go to one cluster' }, { value: 'weighted', label: 'are spread by the weights of the clusters' },
   { value: 'least_loaded', label: 'go to the cluster with the fewest sessions for its weight' }]
@@ -17,7 +18,7 @@ export async function open(page) {
   const save = button('Save a backup', backup, { role: 'admin' })
   page.element.append(head('Settings', { note: 'They are the same on all gateways.' }), h('div', { class: 'columns' },
     section('Devices without a record', unknown), section('Ending sessions', closing), section('Devices that are gone', expiry), section('Device key', identity),
-    section('Messages of applications', topics),
+    section('Messages of applications', topics), showTokens(),
     save && section('Backup', h('p', 'Devices, clusters, rules and settings in one file. Keep it like a password. ', h('code', 'turnout snapshot restore'), ' takes it back.'), save)))
 
   async function load() {
