@@ -88,7 +88,7 @@ func Explains(cause, effect client.HealthProblem, clusterDown bool) bool {
 			slices.Contains(strings.FieldsFunc(effect.Text, isSeparator), cause.Gateways[0])
 	case cause.Kind != "node" || cause.Cluster != effect.Cluster:
 		return false
-	case MayExplain(effect) || effect.Kind == "drain" || effect.Alarm == peer.AlarmClusterRefusing:
+	case MayExplain(effect) || effect.Kind == "drain":
 		return false
 	case effect.Node != "":
 		return effect.Node == cause.Node

@@ -18,6 +18,7 @@ func TestMarkConsequences(t *testing.T) {
 		{"standby", "no node of the cluster west answered, so its devices go to east", west},
 		{"sessions_lost", "the cluster east lost most of its sessions without an order: 1 left", east},
 		{"cluster_refusing", "the cluster east refuses most of its known devices", none},
+		{"cluster_refusing", "the cluster west refuses most of its known devices", west},
 		{"application_leg", `application "a" misses west: refused; retrying (1 of 2 legs missing)`, west},
 		{"application_leg", `application "a" misses east/10.0.0.1:1883: refused`, east},
 		{"application_leg", `application "a" misses east/e2: not authorized`, none},
