@@ -37,7 +37,7 @@ several times in the same way is one line, with the number of times and the last
 			}
 		} else if len(list.Items) == 0 && !follow {
 			a.warnMissing(ctx, cl, "device log", list.Missing)
-			return fmt.Errorf("the gateways remember no connection of %s; look for its address in turnout refusal list: a device that fails before its CONNECT, for example in the TLS handshake, has no name there", cell(args[0]))
+			return fmt.Errorf("the gateways remember no connection of %s; look for its address in turnout refusal list: a device that fails before its CONNECT, for example in the TLS handshake, has no name there; for an accepted backend, use turnout application show", cell(args[0]))
 		}
 		t := a.newTable(connectionHeader, connectionExpendable...)
 		if a.output != outputJSON {

@@ -85,7 +85,8 @@ func (a *app) printRanking(r *client.SessionRanking, count string) error {
 		})
 	}
 	if len(rows) == 0 {
-		fmt.Fprintf(a.stderr, "turnout: session top: no traffic in %s\n", counted(r.Sessions, "session"))
+		const text = "turnout: session top: no traffic in %s; sessions that have ended do not count, so also try --count connects\n"
+		fmt.Fprintf(a.stderr, text, counted(r.Sessions, "session"))
 		return nil
 	}
 	header := []string{"KEY", "IN", "OUT", "SHARE", "CLUSTER", "NODE", "GATEWAY", "CLIENT ID", "REMOTE", "SINCE", "ID"}

@@ -65,7 +65,7 @@ export async function open(page) {
     searchText: s => [s.key, s.client_id, s.cluster, nodeName(s.node), s.gateway_name, s.remote],
   }))
   let list = sessions
-  page.element.append(head('Sessions', { note: 'The busiest devices. In is from the device, and out is to it.',
+  page.element.append(head('Sessions', { note: 'The busiest devices. In is from the device, and out is to it. Count connects to find devices that send and leave.',
     actions: [h('div', { class: 'field check' }, paused, h('label', { for: 'paused' }, 'Pause'))] }),
   h('div', { class: 'filters' }, fields.map(([label, select]) => labelField(label, select, 'half'))),
   summary, list.element)
