@@ -69,7 +69,11 @@ func (a *API) checkApplicationDevice(ctx context.Context, x *client.Application,
 	for _, s := range live.Items {
 		out = append(out, checkApplicationLeg(x, s.Cluster, s.Node))
 	}
-	if d, ok := a.tables.Device(key); ok && d.Cluster != 0 && len(live.Items) == 0 {
+	d, ok := a.tables.Device(key)
+	if d.Others.Shared() {
+		out = append(out, newCheck("unknown", "several tenants use this key, and the one that you mean may be offline"))
+	}
+	if ok && d.Cluster != 0 && len(live.Items) == 0 {
 		home := deviceJSON(a.tables.Topology(), d)
 		out = append(out, checkApplicationLeg(x, home.Cluster, home.Binding))
 	}

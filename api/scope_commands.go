@@ -9,7 +9,11 @@ import (
 )
 
 // ClusterLimit names the clusters that a command must not leave. A nil limit allows all.
-type ClusterLimit struct{ Clusters []fsm.ClusterName }
+type ClusterLimit struct {
+	Clusters []fsm.ClusterName
+	// Sessions are those of the device in these clusters. The usual search finds only the first tenant of a key.
+	Sessions client.SessionPage
+}
 
 // Allows reports whether a command may be published in a cluster, or take its reply from there.
 func (l *ClusterLimit) Allows(topo *fsm.Topology, id fsm.ClusterID) bool {
@@ -33,7 +37,7 @@ func (a *API) sendOwnCommand(ctx context.Context, in *commandInput) (*answer[cli
 	if err != nil {
 		return nil, err
 	}
-	to := Target{Key: fsm.DeviceKey(in.Key), Limit: &ClusterLimit{scopeFrom(ctx)}}
+	to := Target{Key: fsm.DeviceKey(in.Key), Limit: &ClusterLimit{scopeFrom(ctx), live.Body}}
 	whole, _ := a.tables.Device(to.Key)
 	topo := a.tables.Topology()
 	d := to.Limit.Narrow(topo, whole)

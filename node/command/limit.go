@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/turnout-mqtt/turnout/api"
+	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/internal/locator"
 )
@@ -20,9 +21,21 @@ func (s *Service) hideOtherTenants(
 	isForeign := func(at locator.Location) bool { return !to.Limit.Allows(topo, at.Cluster) }
 	found.At = slices.DeleteFunc(slices.Clone(found.At), isForeign)
 	if record, _ := s.o.Tables.Device(to.Key); !to.Limit.Allows(topo, record.Cluster) {
-		carried = fsm.Place{}
+		return locateSessions(topo, to.Limit.Sessions), fsm.Place{}
 	}
 	return found, carried
+}
+
+// locateSessions turns a list of one device's sessions into the result of a search.
+func locateSessions(topo *fsm.Topology, page client.SessionPage) locator.Whereabouts {
+	found := locator.Whereabouts{Complete: !page.Partial}
+	newestFirst := func(a, b client.Session) int { return b.Since.Compare(a.Since) }
+	for _, s := range slices.SortedFunc(slices.Values(page.Items), newestFirst) {
+		if c := topo.Cluster(fsm.ClusterName(s.Cluster)); c != nil && s.Node != nil {
+			found.At = append(found.At, locator.Location{Cluster: c.ID, Node: fsm.NodeID(s.Node.ID), ClientID: s.ClientID})
+		}
+	}
+	return found
 }
 
 func (s *Service) keepAllowedPlaces(limit *api.ClusterLimit, places []fsm.Place) []fsm.Place {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/locator"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/proxy"
 )
@@ -55,7 +56,11 @@ func (f *Fleet) answerConnected(ctx context.Context, r connectedRequest) (out co
 		page, next := f.entrance.ListSessions(proxy.SessionFilter{}, after, scanStep)
 		for i := range page {
 			s := &page[i]
-			if d, ok := f.tables.Match(s.Key, q.Filter); ok && q.Narrow(topo, &d) && q.Allows(topo, s.Cluster) {
+			d, ok := f.tables.Match(s.Key, q.Filter)
+			if ok && q.Scope == nil { // the list shows the first tenant of a key
+				ok = locator.IsRecordedDevice(f.tables, s.Key, s.Tenant, s.Node)
+			}
+			if ok && q.Narrow(topo, &d) && q.Allows(topo, s.Cluster) {
 				sorter.Add(s.Key)
 				if f.isFirstOfKey(s) {
 					out.Total++

@@ -136,7 +136,7 @@ func (s *stand) checkSharedKey() {
 	}
 	s.eventually("a command", func() (bool, string) {
 		result, err := support.SendCommand(s.ctx, "meter", client.Command{Payload: new("read")})
-		return len(ours.Received()) > 0, fmt.Sprint(result, err)
+		return len(ours.Received()) > 0 && err == nil && result.Outcome != client.OutcomeOffline, fmt.Sprint(result, err)
 	})
 	if _, err := support.PatchDevice(s.ctx, "meter", client.DevicePatch{Blocked: new(true)}, client.WriteOptions{}); err == nil {
 		s.t.Error("one tenant blocked both")
@@ -145,6 +145,12 @@ func (s *stand) checkSharedKey() {
 		_, err := support.CloseDeviceSessions(s.ctx, "meter", "close")
 		left, _ := s.api().DeviceSessions(s.ctx, "meter")
 		return len(left.Items) == 1 && left.Items[0].Cluster == "east", fmt.Sprint(left, err)
+	})
+	s.connectTenant("west")
+	theirs.Kill()
+	s.eventually("east's record to count as offline", func() (bool, string) {
+		page, err := s.api().DevicePage(s.ctx, client.DeviceQuery{Prefix: "meter", Cluster: "east", Connected: true})
+		return err == nil && len(page.Items) == 0, fmt.Sprint(page, err)
 	})
 	if len(theirs.Received()) > 0 {
 		s.t.Error("the other tenant got the command")

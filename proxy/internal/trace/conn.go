@@ -185,6 +185,9 @@ func (c *Conn) joinTraces(state string, at int64) {
 		if t.request.Covers(&c.client) && t.addConn(c) {
 			c.setTraces(append(c.traces, t))
 			text := fmt.Sprintf("%s: listener %s, MQTT %s", state, c.client.Listener, c.client.Version)
+			if c.client.Cluster != "" { // tenants can share a key
+				text += ", cluster " + string(c.client.Cluster)
+			}
 			t.addLine(true, func() Line { return c.stampLine(Line{Time: at, Kind: kindNote, Text: text}) })
 		}
 	}

@@ -41,7 +41,7 @@ export function askCommand(key, result) {
     replace(result, h('h2', 'Command'), facts([
       ['Outcome', status(kind, v.retain && !v.payload ? 'The retained command is deleted' : `${text} (${done.outcome})`)],
       ['Detail', done.detail], ['Repeated', done.repeated && 'Nothing was sent: this is the result of an earlier try.'],
-      ['Time', time(Date.now())], ['ID', deviceName(done.id)],
+      ['Cluster', done.cluster], ['Time', time(Date.now())], ['ID', deviceName(done.id)],
       ['Reply', done.reply ? showReply(done.reply) : done.no_reply && status('warn', sentence(done.no_reply))],
     ]))
     result.hidden = false

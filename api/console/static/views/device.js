@@ -25,6 +25,7 @@ export async function open(page, { key }) {
     h('div', { class: 'columns' }, section('Where it belongs', record, route), section('Connected now', session)),
     showTrace(page, key), section('Log', history), user.clusters ? '' : section('Changes by operators', changes))
   let device = null
+  const warnOfTenants = () => device?.shared ? ' This applies to all tenants that use the key.' : ''
 
   async function load() {
     const [found, explained, live, log, done] = await Promise.all([
@@ -34,7 +35,8 @@ export async function open(page, { key }) {
     ])
     device = found
     const last = log.items[0]
-    replace(summary, verdict(explained, live, last))
+    replace(summary, verdict(explained, live, last), device?.shared &&
+      h('p', { class: 'partial' }, status('warn', `Several tenants use this key. Commands go to the one in ${device.cluster}. Block, Disconnect and Trace apply to all.`)))
     replace(record, device ? facts([
       ['Cluster', device.cluster && !user.clusters ? h('a', { href: at`/clusters/${device.cluster}` }, device.cluster) : device.cluster || 'none'], ['Origin', { assigned: 'assigned by an operator', placed: 'placed by the policy, a rule, a move or an adoption' }[device.origin]],
       ['Pin', device.pin && nodeName(device.pin) + (device.pin_strict ? ', and no other node' : '')], ['Binding', device.binding && nodeName(device.binding)],
@@ -100,7 +102,7 @@ export async function open(page, { key }) {
 
   function block() {
     ask({
-      title: `Block ${key}`, text: 'The gateways refuse the device until somebody unblocks it.', action: 'Block', kind: 'danger', early: true,
+      title: `Block ${key}`, text: 'The gateways refuse the device until somebody unblocks it.' + warnOfTenants(), action: 'Block', kind: 'danger', early: true,
       fields: [{ ...closing, label: 'If it is connected now', value: 'disconnect' }],
       request: v => patch({ blocked: true, close: order(v) }),
       submit: () => finish('Blocked'),
@@ -113,7 +115,7 @@ export async function open(page, { key }) {
 
   function disconnect() {
     ask({
-      title: `Disconnect ${key}`, text: 'Its session ends. Most devices connect again at once.', action: 'Disconnect', kind: 'danger',
+      title: `Disconnect ${key}`, text: 'Its session ends. Most devices connect again at once.' + warnOfTenants(), action: 'Disconnect', kind: 'danger',
       fields: [{ name: 'mode', label: 'The will of the device', type: 'select', at: 'query.mode', options: [{ value: 'disconnect', label: 'is not published' }, { value: 'close', label: 'is published by the broker' }] }],
       async submit(v) {
         const done = await call('DELETE', here + '/session', { query: { mode: v.mode } })
