@@ -33,6 +33,9 @@ func (a *API) sendOwnCommand(ctx context.Context, in *commandInput) (*answer[cli
 	if in.Body.Subtopic != "" {
 		return nil, refuseLimited("choose a subtopic")
 	}
+	if err := a.checkDeviceRole(ctx, in.Key, scopeFrom(ctx)); err != nil {
+		return nil, err
+	}
 	live, err := a.findOwnSessions(ctx, &in.DevicePath)
 	if err != nil {
 		return nil, err

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"regexp"
 	"slices"
 
 	"github.com/turnout-mqtt/turnout/api/client"
@@ -22,11 +23,25 @@ func (a *API) listOwnConnections(ctx context.Context, in *listConnectionsInput) 
 		return part.Body.NextCursor, in.All && len(out.Items) >= in.Limit, nil
 	})
 	out.NextCursor = next
+	for i := range out.Items {
+		out.Items[i].Cause = scopeFrom(ctx).hideDestination(out.Items[i].Cause)
+	}
 	slices.SortStableFunc(out.Items, func(a, b client.Connection) int { return b.Last.Compare(a.Last) })
 	if !in.All && len(out.Items) > in.Limit {
 		out.Items, out.More = out.Items[:in.Limit], true
 	}
 	return list(index, out), err
+}
+
+// namedDestination matches the end of the texts with which package evict sends a device elsewhere.
+var namedDestination = regexp.MustCompile(` to (?:the node .+ of )?the cluster ([a-z0-9-]+).*`)
+
+// hideDestination removes a foreign cluster from the reason why a session ended.
+func (s scope) hideDestination(text string) string {
+	if m := namedDestination.FindStringSubmatch(text); m != nil && !s.allows(m[1]) {
+		return namedDestination.ReplaceAllString(text, " to another cluster")
+	}
+	return text
 }
 
 // listEarlyRefusals returns how one of the caller's devices was refused before a cluster was chosen, as by a block.

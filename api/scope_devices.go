@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -61,6 +62,9 @@ func (a *API) blockOwnDevice(ctx context.Context, in *patchDeviceInput) (*answer
 		return nil, p
 	}
 	a.catchUpBriefly(ctx)
+	if err := a.checkDeviceRole(ctx, in.Key, scopeFrom(ctx)); err != nil {
+		return nil, err
+	}
 	d, _ := a.tables.Device(key)
 	s, topo := scopeFrom(ctx), a.tables.Topology()
 	if _, ok := s.narrowDevice(topo, d); !ok {
@@ -70,7 +74,8 @@ func (a *API) blockOwnDevice(ctx context.Context, in *patchDeviceInput) (*answer
 	if err != nil {
 		return nil, err
 	}
-	if !s.ownsWholeKey(topo, d) || slices.ContainsFunc(live.Items, s.hidesSession) { // a block holds for all tenants
+	if !s.ownsWholeKey(topo, d) || slices.ContainsFunc(live.Items, s.hidesSession) || a.mayNameApplication(ctx, key) {
+		// A block holds for all tenants, and for applications.
 		return nil, refuseLimited("block or unblock this key; ask an operator of the whole fleet")
 	}
 	if want != nil && *want != d.Version {
@@ -78,6 +83,27 @@ func (a *API) blockOwnDevice(ctx context.Context, in *patchDeviceInput) (*answer
 	}
 	in.IfMatch = etag(d.Version) // the write fails if the device leaves the scope meanwhile
 	return a.patchDevice(ctx, in)
+}
+
+// mayNameApplication reports whether some identity template would give this key to a connected or persistent application.
+func (a *API) mayNameApplication(ctx context.Context, key fsm.DeviceKey) bool {
+	parts := append(strings.Split(string(key), "/"), string(key))
+	return slices.ContainsFunc(a.listApplications(ctx, "").Items, func(x client.Application) bool {
+		hasBoth := x.User != "" && strings.Contains(string(key), x.User) && strings.Contains(string(key), x.ClientID)
+		return hasBoth || x.User == string(key) || slices.Contains(parts, x.ClientID)
+	})
+}
+
+// checkDeviceRole refuses a device that is outside the scope s, but that the caller may read through another group.
+// Calling it missing or offline would be false.
+func (a *API) checkDeviceRole(ctx context.Context, key string, s scope) error {
+	d, _ := a.tables.Device(fsm.DeviceKey(key))
+	readable, _ := scopeForRole(ctx, RoleRead)
+	_, sees := readable.narrowDevice(a.tables.Topology(), d)
+	if _, allowed := s.narrowDevice(a.tables.Topology(), d); d.Cluster != 0 && sees && !allowed {
+		return refuseLimited("do this in the cluster of this device, where you have a lower role")
+	}
+	return nil
 }
 
 // explainOwnRoute gives the decision without its steps, which name the rules and clusters of others.

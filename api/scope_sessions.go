@@ -87,6 +87,9 @@ func (a *API) findOwnSessions(ctx context.Context, in *DevicePath) (*answer[clie
 
 // closeOwnSessions closes by ID, because an order for the key would reach other tenants.
 func (a *API) closeOwnSessions(ctx context.Context, in *closeDeviceSessionInput) (*answer[client.ClosedSessions], error) {
+	if err := a.checkDeviceRole(ctx, in.Key, scopeFrom(ctx)); err != nil {
+		return nil, err
+	}
 	found, err := a.findOwnSessions(ctx, &in.DevicePath)
 	if err != nil {
 		return nil, err

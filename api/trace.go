@@ -71,6 +71,9 @@ func (a *API) traceDevice(ctx context.Context, in *traceInput) (*stream, error) 
 			return nil, newProblem(http.StatusForbidden, client.CodeForbidden, "payloads need the role admin")
 		}
 	}
+	if err := a.checkDeviceRole(ctx, in.Key, q.Clusters); err != nil {
+		return nil, err
+	}
 	return &stream{Body: func(ctx huma.Context) {
 		r, w := humachi.Unwrap(ctx)
 		w.Header().Set("Content-Type", ndjson)
@@ -115,6 +118,9 @@ func (a *API) serveTrace(w http.ResponseWriter, r *http.Request, q TraceQuery, d
 		select {
 		case lines, open = <-batches:
 		case <-time.After(EventHeartbeat):
+		}
+		for i := range lines {
+			lines[i].Text = scope(q.Clusters).hideDestination(lines[i].Text)
 		}
 		if !open {
 			lines = []client.TraceLine{{Time: time.Now().UTC(), Kind: client.TraceEnd, Text: "the time is up"}}
