@@ -55,7 +55,9 @@ func (a *API) listChanges(_ context.Context, in *listChangesInput) (*answer[clie
 			out.NextCursor = strconv.FormatUint(out.Items[in.Limit-1].ID, 10)
 			break
 		}
-		out.Items = append(out.Items, ChangeJSON(&c))
+		item := ChangeJSON(&c)
+		item.Possibly = c.Devices != nil && c.Devices.First < device.key && device.key < c.Devices.Last
+		out.Items = append(out.Items, item)
 	}
 	return list(index, out), nil
 }

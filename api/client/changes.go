@@ -23,6 +23,7 @@ type Change struct {
 	Values     []ChangedValue  `json:"values" nullable:"false" doc:"What is different now"`
 	MoreValues int             `json:"more_values,omitempty" doc:"Values that are left out because there are too many"`
 	Devices    *ChangedDevices `json:"devices,omitempty" doc:"If the change is about many devices"`
+	Possibly   bool            `json:"possibly,omitempty" doc:"The device that was asked for is only within the range of these keys"`
 }
 
 // ChangedValue is a value before and after a change.

@@ -98,7 +98,11 @@ func changedThing(c *client.Change) string {
 		if d.First == d.Last {
 			return d.First
 		}
-		return number(d.New+d.Moved+d.Changed+d.Removed) + " devices, " + d.First + " to " + d.Last
+		text := number(d.New+d.Moved+d.Changed+d.Removed) + " devices, " + d.First + " to " + d.Last
+		if c.Possibly {
+			return "perhaps among " + text
+		}
+		return text
 	}
 	var parts []string
 	for _, s := range []string{c.Cluster, c.Node, c.Device, c.Gateway, c.Name} {

@@ -140,6 +140,7 @@ export async function open(page, { key }) {
 
 // describeOperation names a change, and links to its move if it has one.
 function describeOperation(c) {
+  if (c.possibly) return `${c.operation}, perhaps without this one: some from ${deviceName(c.devices.first)} to ${deviceName(c.devices.last)}`
   return / (move|rebalance)$/.test(c.operation) ? h('a', { href: at`/moves/${c.name}` }, `${c.operation} ${c.name}`) : c.operation
 }
 
