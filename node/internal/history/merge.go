@@ -27,6 +27,7 @@ type problem struct {
 	entry
 	active       bool
 	timesBy      map[string]int // by the name of the gateway that saw it
+	returns      int            // how often it began again after all gateways had seen it end
 	consequences []*problem
 }
 
@@ -102,6 +103,9 @@ func (p *problem) closeByWitness(sources []source, reporter string) {
 
 // absorbProblem adds another report of the same problem. The gateway that saw it last says how it ended.
 func (p *problem) absorbProblem(other *problem) {
+	if p.Ended && other.Start-p.Closed > maxPause {
+		p.returns++
+	}
 	for name, times := range other.timesBy {
 		p.timesBy[name] += times
 	}
@@ -173,7 +177,8 @@ func (p *problem) toJSON() client.PastProblem {
 	out := client.PastProblem{
 		Kind: s.Kind, Alarm: s.Alarm, Cluster: s.Cluster, Node: s.Node, Gateway: s.Gateway, Cause: p.Finding.Text,
 		State: client.ProblemUnknown, Start: toTime(p.Start), LastSeen: toTime(p.Seen),
-		Times: slices.Max(slices.Collect(maps.Values(p.timesBy))), SeenBy: slices.Sorted(maps.Keys(p.timesBy)),
+		Times:  max(1+p.returns, slices.Max(slices.Collect(maps.Values(p.timesBy)))),
+		SeenBy: slices.Sorted(maps.Keys(p.timesBy)),
 	}
 	if p.active {
 		out.State = client.ProblemActive
