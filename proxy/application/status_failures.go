@@ -187,6 +187,7 @@ func (s *session) noteFailure(key failureKey, event, text string) {
 	if text != s.lastRefusal && s.srv.logRate.Allow() {
 		s.log.Warn(event, "reason", key.reason, "detail", text, "remedy", remedies[key.reason])
 	}
+	s.traceFailure(event, text)
 	s.refused++
 	s.lastRefusal = text
 }

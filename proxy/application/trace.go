@@ -27,3 +27,10 @@ func (s *session) offerToTraces(connect []byte, in io.Reader) (io.Reader, func(r
 		}
 	}
 }
+
+// traceFailure explains a message that did not get through. The PUBACK of a dropped one looks like a success.
+func (s *session) traceFailure(event, text string) {
+	if stream, ok := s.client.Conn.(*trace.Stream); ok {
+		stream.Note(event + ": " + text)
+	}
+}

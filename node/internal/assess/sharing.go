@@ -103,7 +103,7 @@ func (t *Tally) reportJoined(s *fsm.SharedTopic) {
 	if before.SharedTopic(s.Filter) == nil && strings.HasSuffix(s.Filter, "#") && mayNameDevice(after, s.Filter) {
 		t.report.add(wording{
 			kind: sharingDevices, before: fmt.Sprintf("%.64q includes device topics, so in", s.Filter), noun: "cluster",
-			after:  "their messages cross only to the broker of that device, and other devices may miss them",
+			after:  "messages for a known device cross only to its broker, and other devices may miss them",
 			remedy: `if devices hear each other's topics, leave those out of "turnout settings set --device-topics"`,
 		}, groupClusters(joined))
 	}

@@ -49,6 +49,9 @@ func (s *Stream) observeChunk(direction int, chunk []byte) {
 	s.framers[direction].Feed(chunk, &s.counts[direction])
 }
 
+// Note shows what the gateway did with a packet.
+func (s *Stream) Note(text string) { s.traced.Note(text) }
+
 // End shows a last note, and makes the hub forget the stream.
 func (s *Stream) End(text string) {
 	h := s.traced.hub
