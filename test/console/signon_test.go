@@ -145,6 +145,9 @@ func TestSingleSignOn(t *testing.T) {
 	if block("theirs") == nil {
 		t.Error("the role of west-support holds in the clusters of staff")
 	}
+	if _, err := ada.CloseDeviceSessions(s.ctx, "theirs", "close"); err == nil || !strings.Contains(err.Error(), "lower role") {
+		t.Errorf("disconnect a device that the person may only read: %v", err)
+	}
 	b.clicks("Changes")
 	b.sees("<b>ada</b>\uFFFD@example.com", evil)
 	b.looksAt(desktop, "sign-on-changes")
