@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/fsm"
 )
 
 // AlarmHistory knows what was wrong in the past.
@@ -38,6 +39,9 @@ func (a *API) listAlarmHistory(ctx context.Context, in *alarmHistoryInput) (*ans
 	h := a.opts.AlarmHistory.ListPastProblems(ctx, from, to)
 	if in.Cluster != "" {
 		h.Items = slices.DeleteFunc(h.Items, func(x client.AlarmHistoryItem) bool { return x.Cluster != in.Cluster })
+		if len(h.Items) == 0 && a.tables.Topology().Cluster(fsm.ClusterName(in.Cluster)) == nil { // a removed one may have problems
+			return nil, unprocessable("query.cluster", "no such cluster")
+		}
 	}
 	if in.Limit > 0 && len(h.Items) > in.Limit {
 		h.Items, h.More = h.Items[:in.Limit], true

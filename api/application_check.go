@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -33,6 +34,9 @@ func (a *API) addChecks(ctx context.Context, x *client.Application, in *getAppli
 		x.Checks = append(x.Checks, newCheck("unknown", "the application's gateway did not answer"))
 	case x.Connection == nil:
 		x.Checks = append(x.Checks, newCheck("failed", "the application is not connected"))
+	case !x.Persistent:
+		const text = "its session is clean, so it has missed what was published before it connected at %s"
+		x.Checks = append(x.Checks, newCheck("unknown", text, x.Connection.Since.UTC().Format(time.RFC3339)))
 	}
 	if in.Topic != "" {
 		x.Checks = append(x.Checks, checkApplicationTopic(x, in.Topic))

@@ -178,7 +178,17 @@ func (a *API) changeDevice(ctx context.Context, path *DevicePath, cond *CreatePa
 		return nil, p
 	}
 	old, _ := a.tables.Device(key)
-	return a.change(ctx, cmd, wp, old.Version, want != nil)
+	out, err := a.change(ctx, cmd, wp, old.Version, want != nil)
+	if err == nil && order != nil && order.Mode != "next_connect" && a.tables.Topology().Settings.Closing.Stopped {
+		found := cmp.Or(out.Body.Assessment, &client.Assessment{})
+		found.Findings = append(found.Findings, client.Finding{
+			Kind: "closing_stopped", Severity: client.SeverityWarning, Count: 1, Unit: "device",
+			Message: "the device keeps any session, because closing is stopped on all gateways",
+			Remedy:  `an admin ends that with "turnout settings set --resume-closing"`,
+		})
+		out.Body.Assessment = found
+	}
+	return out, err
 }
 
 // closeOrder reads an order to close sessions; nil stays nil.

@@ -96,6 +96,15 @@ func TestLimitedWrites(t *testing.T) {
 	}
 }
 
+func TestBlockWarnsWhileClosingIsStopped(t *testing.T) {
+	g := newLimitedRig(t)
+	g.must(t, &fsm.PutSettings{Closing: &fsm.ClosingChange{Stopped: new(true)}})
+	block := call{method: "PATCH", path: "/v1/devices/ours", body: `{"blocked":true,"close":{"mode":"disconnect"}}`, token: westToken}
+	if status, _, body := g.do(t, block); status != 200 || !strings.Contains(body, "closing_stopped") {
+		t.Errorf("%d %s", status, body)
+	}
+}
+
 func TestEmptyLimitIsAnError(t *testing.T) {
 	for _, clusters := range []string{"", "[]", "null", `[""]`, `["*"]`, "[null]"} {
 		if api.CheckFiles(api.Config{TokensFile: writeLimitedToken(t, clusters)}) == nil {
