@@ -15,7 +15,7 @@ var guardedKeys = strings.Fields(`data_dir connects_per_second
 	listeners.tls.cert_file listeners.tls.key_file listeners.tls.client_ca_file listeners.tls.client_crl_files
 	listeners.tls.client_auth listeners.tls.min_version listeners.tls.cipher_suites listeners.proxy_protocol
 	listeners.trusted listeners.forwarded listeners.websocket_origins listeners.role listeners.clusters listeners.users
-	listeners.connects_per_source listeners.new_devices_per_source api.tls api.tokens_file
+	listeners.connects_per_source listeners.new_devices_per_source api.tls api.tokens_file api.sign_on_file
 	peer.tls.cert_file peer.tls.key_file peer.tls.ca_file peer.gossip_keys_file peer.gossip_allow peer.join peer.expect
 	peer.auto_tls peer.invite_file upstream.allow bootstrap.identity bootstrap.unknown.policy backup.dir
 	webhook.url webhook.secret_file webhook.ca_file registry.secret_file registry.ca_file share`)
