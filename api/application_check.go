@@ -33,7 +33,7 @@ func (a *API) addChecks(ctx context.Context, x *client.Application, in *getAppli
 	case x.State == "unknown":
 		x.Checks = append(x.Checks, newCheck("unknown", "the application's gateway did not answer"))
 	case x.Connection == nil:
-		x.Checks = append(x.Checks, newCheck("failed", "the application is not connected"))
+		x.Checks = append(x.Checks, newCheck("failed", "the application is not connected%s", a.describeLastRefusal(ctx, x)))
 	case !x.Persistent:
 		const text = "its session is clean, so it has missed what was published before it connected at %s"
 		x.Checks = append(x.Checks, newCheck("unknown", text, x.Connection.Since.UTC().Format(time.RFC3339)))
@@ -44,6 +44,19 @@ func (a *API) addChecks(ctx context.Context, x *client.Application, in *getAppli
 	if in.Device != "" {
 		x.Checks = append(x.Checks, a.checkApplicationDevice(ctx, x, fsm.DeviceKey(in.Device))...)
 	}
+}
+
+// describeLastRefusal returns a clause about the application's last refused CONNECT, or "" if none is known.
+func (a *API) describeLastRefusal(ctx context.Context, x *client.Application) string {
+	q := listConnectionsInput{ConnectionParams: ConnectionParams{ClientID: x.ClientID, Event: "refused"}, Limit: maxCheckedSessions}
+	if found, err := a.listConnections(ctx, &q); err == nil {
+		for _, c := range found.Body.Items {
+			if c.Listener == x.Listener {
+				return fmt.Sprintf("; at %s %s", c.Last.UTC().Format(time.RFC3339), c.Cause)
+			}
+		}
+	}
+	return ""
 }
 
 func checkApplicationTopic(x *client.Application, topic string) client.ApplicationCheck {

@@ -179,16 +179,25 @@ func (a *API) changeDevice(ctx context.Context, path *DevicePath, cond *CreatePa
 	}
 	old, _ := a.tables.Device(key)
 	out, err := a.change(ctx, cmd, wp, old.Version, want != nil)
-	if err == nil && order != nil && order.Mode != "next_connect" && a.tables.Topology().Settings.Closing.Stopped {
-		found := cmp.Or(out.Body.Assessment, &client.Assessment{})
-		found.Findings = append(found.Findings, client.Finding{
-			Kind: "closing_stopped", Severity: client.SeverityWarning, Count: 1, Unit: "device",
-			Message: "the device keeps any session, because closing is stopped on all gateways",
-			Remedy:  `an admin ends that with "turnout settings set --resume-closing"`,
-		})
-		out.Body.Assessment = found
+	if err != nil {
+		return nil, err
 	}
-	return out, err
+	if order != nil && order.Mode != "next_connect" && a.tables.Topology().Settings.Closing.Stopped {
+		addDeviceWarning(&out.Body, "closing_stopped", "the device keeps any session, because closing is stopped on all gateways",
+			`an admin ends that with "turnout settings set --resume-closing"`)
+	}
+	if change.Blocked != nil && *change.Blocked && old.Others.Shared() {
+		addDeviceWarning(&out.Body, "tenants_blocked", "several tenants use this key, and the block refuses them all",
+			"to lock out only one, revoke its login at its broker")
+	}
+	return out, nil
+}
+
+func addDeviceWarning(to *client.WriteResult, kind, message, remedy string) {
+	to.Assessment = cmp.Or(to.Assessment, &client.Assessment{})
+	to.Assessment.Findings = append(to.Assessment.Findings, client.Finding{
+		Kind: kind, Severity: client.SeverityWarning, Count: 1, Unit: "device", Message: message, Remedy: remedy,
+	})
 }
 
 // closeOrder reads an order to close sessions; nil stays nil.
