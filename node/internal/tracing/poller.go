@@ -22,6 +22,7 @@ type poller struct {
 
 	epoch, next uint64             // of the last batch
 	heard       time.Time          // when the gateway last gave all its lines
+	flooded     bool               // the last batch was only a sample
 	failure     string             // why the last poll failed
 	lines       []client.TraceLine // that the reader has not taken yet
 }
@@ -36,7 +37,11 @@ func (p *poller) followGateway(ctx context.Context, out chan<- []client.TraceLin
 			case <-time.After(pollPause):
 			}
 		}
-		p.request.Stop = !sleep.For(ctx, pollPause)
+		pause := pollPause
+		if p.flooded {
+			pause = floodPause
+		}
+		p.request.Stop = !sleep.For(ctx, pause)
 		p.pollOnce(ctx)
 	}
 	if len(p.lines) > 0 {
@@ -80,6 +85,7 @@ func (p *poller) addBatch(b proxy.TraceBatch) {
 	for i := range b.Lines {
 		p.addLine(&b.Lines[i])
 	}
+	p.flooded = float64(b.To-b.From) > floodRate*max(time.Since(p.heard), pollPause).Seconds()
 	if p.epoch, p.next = b.Epoch, b.To; !p.request.Hold {
 		p.heard = time.Now()
 	}

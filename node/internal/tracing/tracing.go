@@ -22,6 +22,12 @@ import (
 // pollPause is the time between two polls of a gateway. Each poll allows the gateway another 100 lines.
 const pollPause = 200 * time.Millisecond
 
+// Above floodRate packets a second, a trace is a sample anyway. Fewer polls then leave the processors to other devices.
+const (
+	floodRate  = 2000
+	floodPause = time.Second
+)
+
 var pollCall = rpc.Method[proxy.TraceRequest, pollReply]{Name: "trace-poll"}
 
 type pollReply struct {

@@ -53,8 +53,10 @@ const (
 	maxLines = 990
 	maxBytes = 512 << 10
 	// Credit limits the work of the event loops. A line costs one, and one more for each KiB.
-	maxCredit     = 900
+	maxCredit     = 200
 	creditPerPoll = 100
+	// floodCredit applies instead while the client is too fast. Its lines are only a sample then, and more would delay others.
+	floodCredit = 20
 )
 
 // trace is the queue of one reader.
@@ -96,7 +98,11 @@ func (t *trace) takeBatch(hold bool) Batch {
 	b := Batch{Epoch: t.epoch, From: t.taken, To: t.taken}
 	if !hold {
 		b.To, b.Lines = t.total, t.lines
-		t.lines, t.bytes, t.taken, t.credit = nil, 0, t.total, min(t.credit+creditPerPoll, maxCredit)
+		refill := creditPerPoll
+		if t.credit == 0 && t.total-t.taken > maxCredit {
+			refill = floodCredit
+		}
+		t.lines, t.bytes, t.taken, t.credit = nil, 0, t.total, min(t.credit+refill, maxCredit)
 	}
 	return b
 }

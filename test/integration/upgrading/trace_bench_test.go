@@ -13,7 +13,7 @@ import (
 // BenchmarkTrace measures the round trips of 500 devices to their brokers, while another device of the same gateway
 // publishes 10,000 messages a second. Each round has three periods. In one, the command line traces the busy device
 // with payloads into a file. The other two are alike, so they differ only by noise. The metrics are medians of the
-// rounds. Run it with -benchtime 9x.
+// rounds. Run it with -benchtime 6x.
 func BenchmarkTrace(b *testing.B) {
 	w := newWorldOf(b, current)
 	devices := w.connectDevices(501, w.gateways...)
@@ -43,9 +43,9 @@ func BenchmarkTrace(b *testing.B) {
 	}
 }
 
-// measure99th lets each device ping its broker ten times in two seconds, and returns the 99th percentile.
+// measure99th lets each device ping its broker forty times in eight seconds, and returns the 99th percentile.
 func measure99th(devices []*device) time.Duration {
-	const pings, pause = 10, 200 * time.Millisecond
+	const pings, pause = 40, 200 * time.Millisecond
 	trips, start := make([]time.Duration, pings*len(devices)), time.Now()
 	var running sync.WaitGroup
 	for i, d := range devices {
