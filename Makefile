@@ -188,7 +188,7 @@ one-broker-long: build ## the same with new seeds for hours, JUDGETIME=2h; faili
 	$(JUDGE) -seeds $$(date +%s) -duration $(JUDGETIME) -shrink 60 -keep '$(CURDIR)/build/one-broker' $(JUDGEFLAGS)
 
 compare: build ## the table of docs/reference/benchmarks.md, beside HAProxy: about 40 minutes; COMPARE=quick about 6
-	$(GO) run $(APART) ./test/compare -quick=$(if $(filter quick,$(COMPARE)),true,false)
+	$(GO) run $(APART) ./test/compare -quick=$(if $(filter quick,$(COMPARE)),true,false) $(COMPAREFLAGS)
 
 image: build ## container image FROM scratch; needs a docker engine, Debian's ca-certificates (or CA_BUNDLE), no registry
 	@test -s $(CA_BUNDLE) || { echo "$(CA_BUNDLE) is not there: install ca-certificates, or name a file of PEM certificates by CA_BUNDLE"; exit 1; }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 )
 
@@ -14,6 +15,11 @@ func main() {
 	quick := flag.Bool("quick", false, "about six minutes: one round, short windows; for a look, not for the record")
 	bin := flag.String("bin", "bin", "directory of the binaries turnout and turnout-bench")
 	only := flag.String("only", "", "measure only these parts, with commas between them: "+partNames())
+	var s selection
+	flag.StringVar(&s.rows, "rows", "", "measure only these loads of the part throughput, with commas between them: "+
+		strings.Join(listWorkloadNames(), ","))
+	flag.IntVar(&s.rounds, "rounds", 0, "number of rounds; 0 keeps the default")
+	flag.DurationVar(&s.window, "duration", 0, "how long each load is measured in a round; 0 keeps the default")
 	inside := flag.String("inside", "", "for the command itself: measure the part ports of this proxy in a new network namespace, and print JSON")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -21,11 +27,17 @@ func main() {
 	if *quick {
 		p = quickPlan
 	}
+	if s.rows != "" && *only == "" {
+		*only = "throughput"
+	}
 	measure := func() error { return compare(ctx, *bin, *only, p) }
 	if *inside != "" {
 		measure = func() error { return measureInside(ctx, *bin, *inside, p) }
 	}
-	err := measure()
+	err := s.applyTo(&p)
+	if err == nil {
+		err = measure()
+	}
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "compare:", err)

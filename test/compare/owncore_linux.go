@@ -34,8 +34,8 @@ func measureOwnCore(ctx context.Context, w *world, r *report) (err error) {
 	defer apart.close()
 	apart.threads, apart.started = 1, w.started
 	loads := []workload{
-		{"publish", publishArgs(busySessions), false, rowOwnCoreCPU, rowOwnCore, nil},
-		{"publish", publishArgs(busySessions, arg("rate", partialRate)), false, rowOwnCorePartialCPU, nil, nil},
+		{name: "publish", mode: "publish", args: publishArgs(busySessions), cpu: rowOwnCoreCPU, rate: rowOwnCore},
+		{name: "partial", mode: "publish", args: publishArgs(busySessions, arg("rate", partialRate)), cpu: rowOwnCorePartialCPU},
 	}
 	order := []starter{haproxyStarter.pinTo(own), turnoutStarter.pinTo(own), epollStarter.pinTo(own)}
 	return measureRounds(ctx, apart, r, order, loads)

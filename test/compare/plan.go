@@ -20,6 +20,8 @@ type plan struct {
 	middle      int           // one more point for flatness
 	lone        time.Duration // window of what is measured of Turnout alone
 	ports       time.Duration // window without reuse of ports: long enough to use all of them
+	rows        []string      // names of the workloads; empty: all
+	flags       []string      // that changed the plan
 }
 
 var (

@@ -207,6 +207,9 @@ func (r *report) machine() string {
 	if r.plan.name != fullPlan.name {
 		command += " COMPARE=" + r.plan.name
 	}
+	if len(r.plan.flags) > 0 {
+		command += " COMPAREFLAGS='" + strings.Join(r.plan.flags, " ") + "'"
+	}
 	return fmt.Sprintf("`%s`, %s: %s, %d cores, %s; %s (%d threads); %s (%d event loops). An empty system call takes %s. Rounds: %d, for memory %d; median (least–most); memory after %s idle, as the slope of RssAnon from %s to %s sessions.",
 		command, r.w.started.Format(time.DateOnly), processor(), runtime.NumCPU(), kernel, firstLine(r.w.haproxy, "-v"), r.w.threads,
 		firstLine(r.w.turnout, "version"), r.w.threads, timeSystemCall(), r.plan.timedRounds, r.plan.rounds, r.plan.settle, thousands(float64(r.plan.few)), thousands(float64(r.plan.many)))

@@ -7,6 +7,7 @@ import (
 
 // workload is a load that each proxy gets, and the rows that show the result. A nil row is not shown.
 type workload struct {
+	name           string // for the flag -rows
 	mode           string
 	args           []string
 	overTLS        bool
@@ -21,15 +22,16 @@ func listWorkloads() []workload {
 	churn := []string{arg("clients", connectClients), arg("connections", connectFlight)}
 	// From one address, the generator runs out of ports at 14 000 connects a second, and then measures itself.
 	fastChurn := append([]string{sourceAddressesArg()}, churn...)
+	partial, light := publishArgs(busySessions, arg("rate", partialRate)), publishArgs(busySessions, arg("rate", lightRate))
 	return []workload{
-		{"connect", fastChurn, false, rowConnectCPU, rowConnect, rowConnectP99},
-		{"publish", publishArgs(busySessions), false, rowPublishCPU, rowPublish, rowPublishP99},
-		{"publish", publishArgs(busySessions, arg("rate", partialRate)), false, rowPartialCPU, nil, rowPartialP99},
-		{"publish", publishArgs(busySessions, arg("rate", lightRate)), false, rowLightCPU, nil, rowLightP99},
-		{"idle", []string{arg("clients", busySessions), arg("keep-alive", 3600)}, false, rowIdleCPU, nil, nil},
-		{"publish", publishArgs(1), false, rowSingleCPU, nil, nil},
-		{"publish", publishArgs(largeSessions, arg("size", 64<<10)), false, rowLargeCPU, rowLarge, nil},
-		{"connect", churn, true, rowHandshakeCPU, rowHandshake, nil},
+		{name: "connect", mode: "connect", args: fastChurn, cpu: rowConnectCPU, rate: rowConnect, p99: rowConnectP99},
+		{name: "publish", mode: "publish", args: publishArgs(busySessions), cpu: rowPublishCPU, rate: rowPublish, p99: rowPublishP99},
+		{name: "partial", mode: "publish", args: partial, cpu: rowPartialCPU, p99: rowPartialP99},
+		{name: "light", mode: "publish", args: light, cpu: rowLightCPU, p99: rowLightP99},
+		{name: "idle", mode: "idle", args: []string{arg("clients", busySessions), arg("keep-alive", 3600)}, cpu: rowIdleCPU},
+		{name: "single", mode: "publish", args: publishArgs(1), cpu: rowSingleCPU},
+		{name: "large", mode: "publish", args: publishArgs(largeSessions, arg("size", 64<<10)), cpu: rowLargeCPU, rate: rowLarge},
+		{name: "tls-connect", mode: "connect", args: churn, overTLS: true, cpu: rowHandshakeCPU, rate: rowHandshake},
 	}
 }
 
@@ -40,6 +42,7 @@ func measureThroughput(ctx context.Context, w *world, r *report) error {
 // measureRounds gives each load to one proxy right after the other, because the speed of a virtual machine drifts.
 // Each round has fresh processes, and another proxy comes first.
 func measureRounds(ctx context.Context, w *world, r *report, order []starter, loads []workload) error {
+	loads = w.plan.selectWorkloads(loads)
 	for round := range w.plan.timedRounds {
 		if err := measureRound(ctx, w, r, round, order, loads); err != nil {
 			return err
