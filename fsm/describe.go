@@ -218,6 +218,7 @@ func (d *differ) spec(old, now *ClusterSpec) {
 	d.add("standby", string(old.Standby), string(now.Standby))
 	d.add("standby_after_seconds", numberText(old.StandbyAfter), numberText(now.StandbyAfter))
 	d.add("standby_return_seconds", numberText(old.StandbyReturn), numberText(now.StandbyReturn))
+	d.add("standby_without_quorum", boolText(old.StandbyWithoutQuorum), boolText(now.StandbyWithoutQuorum))
 	d.add("channel.kind", old.Channel.Kind, now.Channel.Kind)
 	d.add("channel.url", old.Channel.URL, now.Channel.URL)
 	d.secret("channel.credential", old.Channel.Credential, now.Channel.Credential)

@@ -225,7 +225,7 @@ func (o operator) makePutCluster() Command {
 		c.ReplyTopic, c.ReplyCredential = "from/{key}/{id}", "env:REPLIES"
 	}
 	if o.oneIn(3) {
-		s.Standby = o.clusterName()
+		s.Standby, s.StandbyWithoutQuorum = o.clusterName(), o.oneIn(2)
 		s.StandbyAfter, s.StandbyReturn = orZero[uint32](o, minStandbySeconds), orZero[uint32](o, maxStandbySeconds)
 	}
 	c := o.pickCluster()

@@ -61,6 +61,9 @@ func (s *ClusterSpec) StandbyTimes() (after, back uint32) {
 
 func (s *ClusterSpec) validateStandby() error {
 	if s.Standby == "" {
+		if s.StandbyWithoutQuorum {
+			return invalid("standby_without_quorum", "needs a standby")
+		}
 		if s.StandbyAfter != 0 || s.StandbyReturn != 0 {
 			return invalid("standby", "must name the cluster that takes over, or leave out the times of the standby")
 		}

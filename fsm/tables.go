@@ -19,6 +19,8 @@ type Tables struct {
 	rows  atomic.Pointer[deviceTable] // devices, for readers
 	state atomic.Pointer[state]       // as the last command left it
 
+	local atomic.Pointer[localSwitches] // nil unless this gateway has switched a standby without a leader
+
 	mu      sync.Mutex // held by who writes; guards everything below
 	devices *deviceTable
 	index   uint64
@@ -82,8 +84,14 @@ func (t *Tables) wake() {
 // Knows returns the latest feature level that these tables go by.
 func (t *Tables) Knows() Features { return t.knows }
 
-// Topology returns the current topology. It costs one atomic load.
-func (t *Tables) Topology() *Topology { return t.topo.Load() }
+// Topology returns the current topology. It normally costs two atomic loads. Code under Apply must read t.topo
+// instead, because the result includes [Tables.SetLocalSwitches].
+func (t *Tables) Topology() *Topology {
+	if local := t.local.Load(); local != nil {
+		return local.showTopology(&t.topo)
+	}
+	return t.topo.Load()
+}
 
 // Lookup finds a device by the bytes of its key. It does not allocate and does not keep key.
 func (t *Tables) Lookup(key []byte) (Device, bool) {

@@ -32,6 +32,7 @@ type Topology struct {
 	lastShared  uint64 // the largest SharedTopic.ID that was ever given
 	byID        map[ClusterID]*Cluster
 	nodes       nodeIndex
+	replicated  *Topology // see Replicated; nil in the tables themselves
 }
 
 // Cluster finds a cluster by name, nil if there is none.
@@ -61,7 +62,7 @@ func (t *Topology) Gateway(id GatewayID) (Gateway, bool) {
 // edit returns a copy that shares its rows with t. Rows are replaced, never changed in place.
 func (t *Topology) edit(index uint64) *Topology {
 	n := *t
-	n.Index = index
+	n.Index, n.replicated = index, nil
 	n.Clusters = slices.Clone(t.Clusters)
 	n.Gateways = slices.Clone(t.Gateways)
 	n.byID = maps.Clone(t.byID)

@@ -79,6 +79,8 @@ type ClusterSpec struct {
 	Standby       ClusterName `cbor:"21,keyasint,omitempty"`
 	StandbyAfter  uint32      `cbor:"22,keyasint,omitempty"` // seconds without an answer; 0: DefaultStandbyAfter
 	StandbyReturn uint32      `cbor:"23,keyasint,omitempty"` // seconds with answers before the devices return; 0: DefaultStandbyReturn
+	// StandbyWithoutQuorum lets gateways that have no leader switch by themselves (standby_local.go).
+	StandbyWithoutQuorum bool `cbor:"35,keyasint,omitempty"`
 	// CarrySessions makes sessions follow their devices out of this cluster and its nodes (carry.go).
 	CarrySessions bool `cbor:"26,keyasint,omitempty"`
 	// DeviceSubscriptions are added to the noted subscriptions of a device if those are incomplete.
@@ -90,6 +92,9 @@ type ClusterSpec struct {
 // features returns the level that the spec belongs to.
 func (s *ClusterSpec) features() Features {
 	if s.Ring.hasTightLoad() || len(s.DeviceSubscriptions) > 0 {
+		return Level7
+	}
+	if s.StandbyWithoutQuorum {
 		return Level7
 	}
 	if s.Channel.features() == FeaturesFourth {
