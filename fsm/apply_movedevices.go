@@ -66,9 +66,12 @@ func (t *Tables) applyMoveDevices(index uint64, c *MoveDevices) Result {
 			t.devices.put(key, r)
 		}
 	}
+	recent := RecentBatch{Move: m.ID, Index: index, Millis: c.Millis, Keys: c.Keys, OrdersBefore: t.closeOrders}
 	if touched > 0 && m.Spec.Close != CloseNextConnect {
 		t.noteCloseOrder(index)
 	}
+	recent.OrdersAfter = t.closeOrders
+	t.batches.addBatch(recent)
 	next := *m
 	next.After, next.Last, next.Tracked = c.To, c.Millis, m.Tracked || c.Track
 	t.moves = t.moves.with(&next)

@@ -26,6 +26,7 @@ type Tables struct {
 	index   uint64
 	// closeOrders is what CloseOrders answers.
 	closeOrders uint64
+	batches     recentBatches
 	changes     changeLog
 	moves       moveLog
 	counts      moveCounts // what the command that is being applied changes in the progress of moves
@@ -39,6 +40,7 @@ type Tables struct {
 type state struct {
 	index       uint64
 	closeOrders uint64
+	batches     []RecentBatch
 	sum         uint64 // of the rows, the history and the moves
 	devices     int
 	topo        *Topology
@@ -70,7 +72,7 @@ func (t *Tables) setDevices(d *deviceTable) {
 func (t *Tables) publish() {
 	t.state.Store(&state{
 		index: t.index, closeOrders: t.closeOrders, sum: t.devices.sum + t.devices.sessions.sum + t.changes.sum + t.moves.sum, devices: t.devices.len(), topo: t.topo.Load(),
-		changes: t.changes, moves: t.moves, halted: t.halted,
+		changes: t.changes, moves: t.moves, halted: t.halted, batches: t.batches.list,
 	})
 	t.wake()
 }
