@@ -43,7 +43,7 @@ var rooms = map[string]room{
 	"proxy/listenertls":  {[]string{"proxy/textfile"}, "certificates and revocation lists for any kind of listener"},
 	"proxy/cause":        {nil, "ground floor: errors become words, whoever shows them"},
 	"proxy/connlog":      {nil, "ground floor: it keeps entries, whoever writes them"},
-	"proxy/event":        {[]string{"proxy/event/uring", "proxy/listen", "proxy/tlsrecord"}, "loops and connections, whatever they carry"},
+	"proxy/event":        {[]string{"internal/seam", "proxy/event/uring", "proxy/listen", "proxy/tlsrecord"}, "loops and connections, whatever they carry"},
 	"proxy/tlsrecord":    {nil, "ground floor: TLS records on any transport"},
 	"proxy/event/uring":  {nil, "a list of system calls; it knows no connections"},
 	"proxy/listen":       {nil, "ground floor: where listening sockets come from"},
@@ -56,7 +56,7 @@ var rooms = map[string]room{
 	"proxy/evict":        {[]string{"fsm", "proxy/budget", "proxy/health", "proxy/mqtt", "proxy/relay", "proxy/route", "proxy/session"}, "it closes sessions by the tables, and knows no listener"},
 	"proxy/budget":       {[]string{"fsm"}, "limits answer yes or no; what a refused device is told is decided in proxy"},
 	"proxy/handover":     {[]string{"fsm", "proxy/budget", "proxy/carry", "proxy/connlog", "proxy/event", "proxy/evict", "proxy/mqtt", "proxy/relay", "proxy/session", "proxy/tlsrecord", "proxy/websocket"}, "sessions become bytes and descriptors; the caller carries them between the processes"},
-	"proxy":              {[]string{"proxy/internal/trace", "proxy/handover", "fsm", "proxy/carry", "proxy/cause", "proxy/dial", "proxy/connlog", "proxy/event", "proxy/evict", "proxy/session", "proxy/health", "proxy/mqtt", "proxy/relay", "proxy/websocket", "proxy/budget", "proxy/listenertls", "proxy/proxyheader", "proxy/route", "proxy/listen"}, "the entrance decides from tables; how they replicate is not its business"},
+	"proxy":              {[]string{"internal/seam", "proxy/internal/trace", "proxy/handover", "fsm", "proxy/carry", "proxy/cause", "proxy/dial", "proxy/connlog", "proxy/event", "proxy/evict", "proxy/session", "proxy/health", "proxy/mqtt", "proxy/relay", "proxy/websocket", "proxy/budget", "proxy/listenertls", "proxy/proxyheader", "proxy/route", "proxy/listen"}, "the entrance decides from tables; how they replicate is not its business"},
 	"api":                {[]string{"api/internal/signon", "api/fanout", "fsm", "api/client", "api/console", "api/devicelist", "api/fleetfile", "api/yamlfile", "proxy/textfile", "proxy/listen"}, "handlers speak to interfaces of their own; node fills them"},
 	"node/fleet":         {[]string{"node/internal/legacy", "node/transit", "proxy/application", "proxy/cause", "proxy/health", "fsm", "api", "api/client", "node/peer", "node/series", "node/traffic", "proxy", "proxy/connlog", "proxy/route", "node/internal/rpc", "node/internal/locator", "node/internal/charts", "node/internal/events", "node/internal/problems"}, "it asks every gateway over the peer port for what its proxy knows, and answers the admin API in its types"},
 	"node":               {[]string{"node/internal/tracing", "node/internal/legacy", "node/transit", "proxy/session", "proxy/event", "node/ledger", "node/retained", "node/peer/durable", "node/invite", "node/peer/datadir", "node/command", "proxy/application", "proxy/application/preface", "fsm", "node/applications", "node/locate", "node/adopt", "node/outage", "node/directory", "node/filewatch", "node/fleet", "node/moves", "node/peer", "node/registry", "node/series", "node/traffic", "node/internal/channel", "node/upstream", "node/upstream/driver", "node/webhook", "proxy", "proxy/connlog", "api", "api/client", "api/yamlfile", "proxy/route", "node/peer/credentials", "node/peer/backup", "node/peer/recovery", "proxy/listen", "node/upgrade", "proxy/handover", "node/internal/assess", "node/internal/sharing", "node/internal/duty", "node/internal/history", "node/internal/trial", "node/internal/sleep", "node/internal/autotls", "node/internal/locator", "node/internal/rpc"}, "the only place where the parts meet"},
@@ -144,6 +144,8 @@ var rooms = map[string]room{
 	"proxy/internal/trace":      {[]string{"fsm", "proxy/cause", "proxy/internal/wire", "proxy/mqtt"}, "bytes become lines without secrets, whoever carries them"},
 	"node/internal/tracing":     {[]string{"api", "api/client", "fsm", "node/internal/rpc", "node/internal/sleep", "proxy"}, "it collects the lines of all gateways, and never sees a secret"},
 	"cmd/turnout/internal/pcap": {[]string{"api/client"}, "a file format for the lines of a trace"},
+
+	"internal/seam": {nil, "the product knows the hooks of the scale test, not what fills them"},
 
 	"test/onebroker": {[]string{"api/client", "test/harness"}, "it judges the program from outside, as clients and an operator see it"},
 

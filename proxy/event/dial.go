@@ -4,6 +4,8 @@ import (
 	"errors"
 	"net/netip"
 	"syscall"
+
+	"github.com/turnout-mqtt/turnout/internal/seam"
 )
 
 // Dial begins to connect. A local address that is not zero is bound first; with its port 0 the kernel chooses one that is
@@ -20,6 +22,9 @@ func (l *Loop) Dial(remote, local netip.AddrPort, h Handler) (*Conn, error) {
 		c.handler = h
 		p.dial(remote, local)
 		return c, nil
+	}
+	if seam.Sockets != nil {
+		return l.dialSimulated(remote, h), nil
 	}
 	kind := l.spares.kind(remote, local)
 	c, ok := l.redial(kind, remote)

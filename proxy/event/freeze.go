@@ -1,6 +1,9 @@
 package event
 
-import "github.com/turnout-mqtt/turnout/proxy/tlsrecord"
+import (
+	"github.com/turnout-mqtt/turnout/internal/seam"
+	"github.com/turnout-mqtt/turnout/proxy/tlsrecord"
+)
 
 // State is what another process needs, besides the socket, to continue a connection. The kernel knows the rest: it
 // reports waiting bytes, the peer's end and errors again when the socket enters an epoll set.
@@ -44,12 +47,19 @@ func (c *Conn) Freeze() (st State, fd int, err error) {
 	}
 	c.flags |= fClosed
 	l.conns.set(c.slot, nil)
+	if isSimulated(c.fd) {
+		st.Unread, fd = seam.Sockets.Export(c.fd, st.Unread)
+		return st, fd, nil
+	}
 	return st, int(c.fd), nil
 }
 
 // Restore makes a frozen connection of a socket from another process, without touching the socket. layer may be nil;
 // otherwise its result goes on top. The connection owns fd unless there is an error.
 func (l *Loop) Restore(st State, fd int, layer func(*Conn) Stream) (*Conn, error) {
+	if seam.Sockets != nil {
+		st.Unread, fd = seam.Sockets.Import(st.Unread, fd)
+	}
 	c := &Conn{loop: l, fd: int32(fd), flags: fOptioned}
 	if len(st.Held) > 0 {
 		c.hold(st.Held)
@@ -76,7 +86,7 @@ func (c *Conn) Thaw(h Handler) {
 	c.flags &^= fClosed
 	c.ThawTLS()
 	l.conns.set(c.slot, c)
-	if c.has(fKnown) {
+	if c.has(fKnown) && !isSimulated(c.fd) {
 		l.poll.ep.modify(c) // repeats the events that were dropped meanwhile
 	} else {
 		l.fresh = append(l.fresh, c)
@@ -93,6 +103,9 @@ func (c *Conn) Release() {
 	if c.has(fKnown) {
 		l.poll.ep.remove(c)
 	}
+	if isSimulated(c.fd) {
+		seam.Sockets.Release(c.fd)
+	}
 	sysClose(c.fd)
 	c.handler, c.x = nil, nil
 	l.conns.remove(c)
@@ -102,6 +115,7 @@ func (c *Conn) Release() {
 // Pause stops accepting and leaves new connections in the socket's queue, where another process may take them. When it
 // returns, no accept runs. It needs Group.CanFreeze, and must not be called on a loop or at the same time as Close.
 func (ln *Listener) Pause() {
+	ln.acceptSimulated(false)
 	ln.group.each(func(l *Loop) { l.poll.ep.detach(ln) })
 	ln.group.each(func(*Loop) {}) // one loop may have passed a connection to another
 }

@@ -74,6 +74,7 @@ func (ln *Listener) Close() error {
 	var err error
 	ln.once.Do(func() {
 		ln.closed.Store(true)
+		ln.acceptSimulated(false)
 		if ln.ln != nil {
 			err = ln.ln.Close()
 		}

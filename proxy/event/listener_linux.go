@@ -57,6 +57,7 @@ func (ln *Listener) startAccepting() error {
 	// The hosts of pairs come first, or a connection would wake every pair through its guest.
 	errs := make([]error, len(ln.group.loops))
 	ln.group.each(func(l *Loop) { errs[l.index] = l.poll.ep.attach(l, ln) })
+	ln.acceptSimulated(true)
 	return firstError(errs...)
 }
 

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/turnout-mqtt/turnout/internal/seam"
 	"github.com/turnout-mqtt/turnout/proxy/tlsrecord"
 )
 
@@ -18,6 +19,7 @@ type Loop struct {
 	conns table
 	load  atomic.Int64 // connections, for the balance of accepting
 	pair  *pair        // nil: the loop never shares a goroutine
+	meter seam.Meter   // nil outside the scale test
 
 	recentRounds atomic.Int64 // see Group.adjustProcessors
 	work         atomic.Int64 // nanoseconds in rounds
@@ -60,6 +62,9 @@ func newLoop(g *Group, index int) (*Loop, error) {
 		return nil, err
 	}
 	l.poll = p
+	if seam.MeterLoop != nil {
+		l.meter = seam.MeterLoop(l.Post)
+	}
 	return l, nil
 }
 
@@ -128,6 +133,10 @@ func (l *Loop) run() {
 // serveRound serves the events, then the connections that asked for another call, once each, then what was posted and
 // what is due, so that nothing of these starves another. It returns how long that took.
 func (l *Loop) serveRound() time.Duration {
+	if l.meter != nil {
+		l.meter.BeginRound()
+		defer l.meter.EndRound()
+	}
 	l.now = time.Now()
 	l.round++
 	l.poll.dispatch(l)

@@ -4,6 +4,8 @@ import (
 	"net"
 	"net/netip"
 	"time"
+
+	"github.com/turnout-mqtt/turnout/internal/seam"
 )
 
 // socket is what both pollers have in common: calls that never block. It may be used by one goroutine at a time, the loop or
@@ -24,6 +26,9 @@ func (s socket) recv(p []byte) (int, error) {
 	if s.port != nil {
 		return s.port.recv(p)
 	}
+	if isSimulated(s.fd) {
+		return receiveSimulated(s.fd, p)
+	}
 	return sysRecv(s.fd, p)
 }
 
@@ -31,6 +36,10 @@ func (s socket) recv(p []byte) (int, error) {
 func (s socket) send(p []byte, more bool) (int, error) {
 	if s.port != nil {
 		return s.port.send(p)
+	}
+	if isSimulated(s.fd) {
+		seam.Sockets.Send(s.fd, p)
+		return len(p), nil
 	}
 	return sysSend(s.fd, p, more)
 }
@@ -46,6 +55,10 @@ func (s socket) pending(p []byte) (int, error) {
 func (s socket) shutdown() {
 	if s.port != nil {
 		s.port.shutdown()
+		return
+	}
+	if isSimulated(s.fd) {
+		seam.Sockets.Shutdown(s.fd)
 		return
 	}
 	sysShutdown(s.fd)
@@ -70,6 +83,10 @@ func (s socket) reset() {
 func (s socket) close() {
 	if s.port != nil {
 		s.port.close()
+		return
+	}
+	if isSimulated(s.fd) {
+		seam.Sockets.Close(s.fd)
 		return
 	}
 	sysClose(s.fd)
@@ -116,6 +133,10 @@ func (c *Conn) register() {
 	c.flags |= fKnown
 	if c.loop.poll.ep == nil {
 		return // a port posts its events by itself
+	}
+	if isSimulated(c.fd) {
+		c.watchSimulated()
+		return
 	}
 	if c.has(fConnecting) && !c.has(fTried) {
 		sysAcknowledge(c.fd)
