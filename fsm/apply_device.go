@@ -98,6 +98,9 @@ func changeRow(topo *Topology, r row, ch *DeviceChange, item int) (row, Result) 
 	}
 	if ch.Blocked != nil {
 		r.setFlag(flagBlocked, *ch.Blocked)
+		if r.blockedUntil = 0; *ch.Blocked {
+			r.blockedUntil = ch.BlockedUntil
+		}
 	}
 	return r, Result{}
 }

@@ -43,6 +43,8 @@ const (
 	KindPutSharedTopic    Kind = 60
 	KindRemoveSharedTopic Kind = 61
 	KindNoteSharedTopic   Kind = 62
+
+	KindEndBlocks Kind = 70
 )
 
 // Command is one change of the tables. Validate checks everything that does not depend on the tables; it is called by
@@ -124,6 +126,8 @@ type DeviceChange struct {
 	PinStrict *bool        `cbor:"4,keyasint,omitempty"`
 	Blocked   *bool        `cbor:"5,keyasint,omitempty"`
 	IfVersion *uint64      `cbor:"6,keyasint,omitempty"` // nil: any; 0: must not exist; otherwise: must equal
+	// BlockedUntil needs Blocked to be true. 0 is a block without an end.
+	BlockedUntil UnixTime `cbor:"7,keyasint,omitempty"`
 }
 
 // PutDevices changes device records, all or none.
@@ -297,6 +301,8 @@ func newCommand(k Kind) Command {
 		return new(AdvanceDay)
 	case KindSeen:
 		return new(Seen)
+	case KindEndBlocks:
+		return new(EndBlocks)
 	case KindExpire:
 		return new(Expire)
 	case KindNoteInvite:

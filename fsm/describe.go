@@ -207,6 +207,7 @@ func (d *differ) spec(old, now *ClusterSpec) {
 	d.add("proxy_protocol", old.ProxyProtocol, now.ProxyProtocol)
 	d.add("connects_per_second", numberText(old.ConnectsPerSecond), numberText(now.ConnectsPerSecond))
 	d.add("node_connects_per_second", numberText(old.NodeConnectsPerSecond), numberText(now.NodeConnectsPerSecond))
+	d.compareLimits(old.DeviceLimits, now.DeviceLimits)
 	d.add("sticky", notText(old.NotSticky), notText(now.NotSticky))
 	d.add("sharing", old.Sharing, now.Sharing)
 	d.add("max_devices", numberText(old.MaxDevices), numberText(now.MaxDevices))

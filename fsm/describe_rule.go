@@ -81,6 +81,7 @@ func (d *differ) rule(old, now *Rule) {
 	d.add("match.listener", was.Listener, is.Listener)
 	d.add("match.source", was.Source, is.Source)
 	d.add("match.protocol", protocolText(was.Protocol), protocolText(is.Protocol))
+	d.compareLimits(old.DeviceLimits, now.DeviceLimits)
 }
 
 // protocolText names a protocol level as the API does.

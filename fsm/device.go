@@ -20,6 +20,8 @@ type row struct {
 	tenant   Tenant
 	others   OtherHomes
 	sessions sessionList
+
+	blockedUntil UnixTime // with flagBlocked only
 }
 
 // The flags of a row; the two lowest bits are the Origin, those of flagEnforce the CloseMode. flagSeen says that seen is not zero, flagMoved that there is a
@@ -65,7 +67,7 @@ func (r *row) setSeen(d Day) {
 func (r row) device(key DeviceKey) Device {
 	return Device{
 		Key: key, Cluster: r.cluster, Origin: r.origin(), Pin: r.pin, PinStrict: r.flags&flagPinStrict != 0,
-		Binding: r.binding, Blocked: r.flags&flagBlocked != 0, Version: r.version,
+		Binding: r.binding, Blocked: r.flags&flagBlocked != 0, BlockedUntil: r.blockedUntil, Version: r.version,
 		Enforce: r.enforce(), Pace: r.pace, Seen: r.seen, Moved: r.moved, Tenant: r.tenant, Others: r.others,
 	}
 }
@@ -74,7 +76,7 @@ func (r row) device(key DeviceKey) Device {
 // flagSeen, a MoveMark and its trail in one with flagMoved, and its tenants and sessions if it has any, so a row without is what it was before there were such, checksum included.
 const (
 	rowBytes = 4 + 4 + 4 + 1 + 8
-	rowMore  = 1 + 2 + markBytes + tenantsHead // without other homes, which are rare
+	rowMore  = 1 + 2 + 4 + markBytes + tenantsHead // without other homes, which are rare
 )
 
 func (r row) append(dst []byte) []byte {
@@ -88,6 +90,9 @@ func (r row) append(dst []byte) []byte {
 	}
 	if r.flags&flagSeen != 0 {
 		dst = binary.BigEndian.AppendUint16(dst, uint16(r.seen))
+	}
+	if r.blockedUntil != 0 {
+		dst = binary.BigEndian.AppendUint32(dst, uint32(r.blockedUntil))
 	}
 	if r.flags&flagMoved != 0 {
 		dst = r.moved.append(dst)

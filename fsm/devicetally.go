@@ -45,6 +45,9 @@ func (d *deviceTally) put(ch *DeviceChange, known bool, old, now row) {
 	if ch.Blocked != nil {
 		d.common("blocked", strconv.FormatBool(*ch.Blocked))
 	}
+	if ch.BlockedUntil != 0 {
+		d.common("blocked_until", numberText(uint32(ch.BlockedUntil)))
+	}
 }
 
 // remove notes that a record is removed.
@@ -107,6 +110,7 @@ func operationOnMany(c *Change) string {
 	for _, v := range c.Values {
 		is[v.Name] = v.New + v.Omitted
 	}
+	delete(is, "blocked_until")
 	pin, pins := is["pin"]
 	_, strict := is["pin_strict"]
 	switch {
@@ -134,6 +138,7 @@ func describeDevice(topo *Topology, key DeviceKey, known bool, old, now row) Cha
 	d.add("pin", pinOf(topo, old), pinOf(topo, now))
 	d.add("pin_strict", boolText(old.flags&flagPinStrict != 0), boolText(now.flags&flagPinStrict != 0))
 	d.add("blocked", boolText(old.flags&flagBlocked != 0), boolText(now.flags&flagBlocked != 0))
+	d.add("blocked_until", numberText(uint32(old.blockedUntil)), numberText(uint32(now.blockedUntil)))
 	d.fill(&c)
 	blocked := now.flags&flagBlocked != 0
 	switch {
@@ -142,7 +147,7 @@ func describeDevice(topo *Topology, key DeviceKey, known bool, old, now row) Cha
 		c.Operation = "unassign device"
 	case old.cluster != now.cluster || old.origin() != now.origin():
 		c.Operation = "assign device"
-	case blocked != (old.flags&flagBlocked != 0):
+	case blocked != (old.flags&flagBlocked != 0), old.blockedUntil != now.blockedUntil:
 		c.Operation = "unblock device"
 		if blocked {
 			c.Operation = "block device"

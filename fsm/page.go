@@ -221,6 +221,9 @@ func appendRecord(dst []byte, key DeviceKey, r row) []byte {
 		dst = binary.AppendUvarint(dst, uint64(r.pin))
 	}
 	dst = binary.AppendUvarint(dst, r.version)
+	if r.flags&flagBlocked != 0 {
+		dst = binary.AppendUvarint(dst, uint64(r.blockedUntil))
+	}
 	if r.enforce() != CloseNextConnect {
 		dst = append(dst, byte(r.pace))
 	}
@@ -279,6 +282,9 @@ func decodeRecord(b []byte, sessions bool) (r row, size int) {
 		r.pin = NodeID(next())
 	}
 	r.version = next()
+	if r.flags&flagBlocked != 0 {
+		r.blockedUntil = UnixTime(next())
+	}
 	if r.enforce() != CloseNextConnect {
 		r.pace = Pace(b[at])
 		at++
@@ -320,6 +326,9 @@ func recordSize(b []byte) int {
 	at += length
 	form, numbers := b[at], 3
 	if pinned {
+		numbers++
+	}
+	if b[0]&flagBlocked != 0 {
 		numbers++
 	}
 	at = skipNumbers(b, at, numbers)

@@ -59,6 +59,7 @@ var commandMakers = map[Kind]struct {
 			Expires: orZero(o, "2030-05-01T12:00:00Z"), Gateway: orZero(o, "gw-2"),
 		}
 	}},
+	KindEndBlocks: {1, func(o operator) Command { return &EndBlocks{Keys: []DeviceKey{o.key(), o.key()}, Now: 150} }},
 	KindRemoveRule: {1, func(o operator) Command {
 		name := o.pickRuleName()
 		return &RemoveRule{Name: name, IfVersion: o.guardRule(name)}
@@ -209,6 +210,7 @@ func (o operator) makePutCluster() Command {
 		ProxyProtocol: orZero(o, ProxyV2), ConnectsPerSecond: o.pickRate(), NodeConnectsPerSecond: o.pickRate(),
 		NotSticky: o.oneIn(4), MaxDevices: o.pickRate(), NewDevicesPerSecond: o.pickRate(),
 		ReturnsPerSecond: o.pickRate(), NoReturns: o.oneIn(2), CarrySessions: !o.oneIn(3), Sharing: orZero(o, SharingCluster, SharingNone),
+		DeviceLimits:        o.pickLimits(),
 		DeviceSubscriptions: orZero(o, []SubscriptionTemplate{"to/{key}", "all/# qos=0"}),
 	}
 	if o.oneIn(4) {
@@ -276,6 +278,9 @@ func (o operator) makePutDevices() Command {
 		if o.oneIn(4) {
 			change.Cluster, change.Pin, change.PinStrict = &c.Name, ptr(o.pickNode(c).Name), maybe(o.generator, true)
 		}
+		if change.Blocked != nil && *change.Blocked {
+			change.BlockedUntil = orZero[UnixTime](o, 100, 200)
+		}
 		put.Changes = append(put.Changes, change)
 	}
 	return put
@@ -297,12 +302,19 @@ func (o operator) makeBind() Command {
 	return bind
 }
 
+func (o operator) pickLimits() DeviceLimits {
+	return orZero(o, DeviceLimits{
+		ConnectsPerMinute: 6, MessagesPerSecond: o.pickRate(), BytesPerSecond: 1000, BurstSeconds: 5, Mode: LimitReport,
+	})
+}
+
 func (o operator) makeRule(name RuleName) Rule {
 	pattern := func() string { return orZero(o, "meter-1", "meter-*", "/^m[0-9]+$/") }
 	r := Rule{Name: name, Action: pick(o.generator, RuleCluster, RuleCluster, RuleRefuse, RuleContinue), Match: RuleMatch{
 		ClientID: pattern(), Username: pattern(), Key: pattern(), CommonName: pattern(), ServerName: pattern(),
 		Listener: pattern(), Source: orZero(o, "10.0.0.0/8", "2001:db8::1"), Protocol: orZero[uint8](o, 3, 4, 5),
 	}}
+	r.DeviceLimits = o.pickLimits()
 	if r.Action == RuleCluster {
 		c := o.pickCluster()
 		r.Cluster, r.Node = c.Name, orZero(o, o.pickNode(c).Name)

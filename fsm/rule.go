@@ -28,6 +28,8 @@ type Rule struct {
 	Cluster ClusterName `cbor:"4,keyasint,omitempty"` // for RuleCluster
 	Node    NodeName    `cbor:"5,keyasint,omitempty"` // of Cluster; empty: any
 	Version uint64      `cbor:"6,keyasint,omitempty"` // Raft index of the last change; 0 in a command
+	// DeviceLimits override those of the cluster, also for devices that an operator has assigned.
+	DeviceLimits DeviceLimits `cbor:"7,keyasint,omitzero"`
 }
 
 // RuleMatch says which devices a rule matches: those that have all of its values. An empty field matches every device. The texts are patterns; see
@@ -112,9 +114,9 @@ func (*RemoveRule) Kind() Kind { return KindRemoveRule }
 // Kind implements Command.
 func (*ReplaceRules) Kind() Kind { return KindReplaceRules }
 
-func (*PutRule) features() Features      { return FeaturesSecond }
-func (*RemoveRule) features() Features   { return FeaturesSecond }
-func (*ReplaceRules) features() Features { return FeaturesSecond }
+func (c *PutRule) features() Features      { return findRuleFeatures(c.Rule) }
+func (*RemoveRule) features() Features     { return FeaturesSecond }
+func (c *ReplaceRules) features() Features { return findRuleFeatures(c.Rules...) }
 
 // Validate implements Command.
 func (c *PutRule) Validate() error {
@@ -212,6 +214,9 @@ func (r *Rule) validate(prefix string) error {
 	}
 	if r.Version != 0 {
 		return invalid(prefix+"version", "is given by the tables")
+	}
+	if err := r.DeviceLimits.validate(prefix); err != nil {
+		return err
 	}
 	return r.Match.validate(prefix + "match.")
 }

@@ -27,6 +27,9 @@ const withTenants = 1 << 9
 // withSessions is the next bit.
 const withSessions = withTenants << 1
 
+// withBlockEnd says that four bytes with the end of a block follow seen.
+const withBlockEnd = withSessions << 1
+
 // The formats that are read.
 const (
 	snapshotFormat = 3
@@ -161,6 +164,9 @@ func (p *pinned) writeRows(b *bufio.Writer) error {
 			}
 			if r.sessions != "" {
 				head |= withSessions
+			}
+			if r.blockedUntil != 0 {
+				head |= withBlockEnd
 			}
 			buf = append(r.append(binary.AppendUvarint(buf[:0], head)), key...)
 			if _, err := b.Write(buf); err != nil {
@@ -302,8 +308,8 @@ func (p *pinned) readRows(b *bufio.Reader, most int, counter *rowCounter) error 
 		if n == 0 {
 			return nil
 		}
-		hasTenants, hasSessions := n&withTenants != 0, n&withSessions != 0
-		if n &^= withTenants | withSessions; n == 0 || n > MaxKeyBytes {
+		hasTenants, hasSessions, hasBlockEnd := n&withTenants != 0, n&withSessions != 0, n&withBlockEnd != 0
+		if n &^= withTenants | withSessions | withBlockEnd; n == 0 || n > MaxKeyBytes {
 			return NewError(CodeInvalid, "", "device key of %d bytes", n)
 		}
 		if p.devices.len() >= most {
@@ -326,6 +332,13 @@ func (p *pinned) readRows(b *bufio.Reader, most int, counter *rowCounter) error 
 				return err
 			}
 			r.seen = Day(binary.BigEndian.Uint16(seen[:]))
+		}
+		if hasBlockEnd {
+			var end [4]byte
+			if _, err := io.ReadFull(b, end[:]); err != nil {
+				return err
+			}
+			r.blockedUntil = UnixTime(binary.BigEndian.Uint32(end[:]))
 		}
 		if r.flags&flagMoved != 0 {
 			var mark [markBytes]byte
@@ -370,7 +383,8 @@ func (p *pinned) readRows(b *bufio.Reader, most int, counter *rowCounter) error 
 func (p *pinned) fits(r row) bool {
 	known := r.cluster == 0 || p.topo.byID[r.cluster] != nil
 	return known && r.pin <= p.topo.lastNode && r.binding <= p.topo.lastNode && r.version <= p.index && p.topo.fitsTenants(r) &&
-		r.moved.fits(&r, p.topo) && r.trail.fits(p.topo) && (r.flags&flagSeen != 0) == (r.seen != 0) && r.origin() <= OriginPlaced && r.pace <= maxPace
+		r.moved.fits(&r, p.topo) && r.trail.fits(p.topo) && (r.flags&flagSeen != 0) == (r.seen != 0) && r.origin() <= OriginPlaced && r.pace <= maxPace &&
+		(r.blockedUntil == 0 || r.flags&flagBlocked != 0)
 }
 
 func readPart(b *bufio.Reader, v any) error {

@@ -55,6 +55,7 @@ type deviceTable struct {
 	n   int
 
 	counts   clusterCounts
+	blocks   timedBlocks
 	sessions *sessionIndex
 
 	pinning sync.Mutex
@@ -184,6 +185,7 @@ func (t *deviceTable) write(l located, key DeviceKey, r row) {
 	}
 	t.sum += r.sum(key)
 	t.counts.move(l.row.cluster, r.cluster)
+	t.blocks.replaceEnd(key, l.row.blockedUntil, r.blockedUntil)
 	if r.sessions != "" && l.at >= 0 && !p.fits(l.at, len(record)) {
 		p = p.withLittleRoom(t.gen, len(record))
 		t.replace(s, l.hash, p)
@@ -245,6 +247,7 @@ func (t *deviceTable) remove(key DeviceKey) {
 	old, _ := recordRow(p.record(at))
 	t.sum -= old.sum(key)
 	t.counts.move(old.cluster, 0)
+	t.blocks.replaceEnd(key, old.blockedUntil, 0)
 	t.sessions.replaceRow(&old, &row{})
 	s.n--
 	t.n--

@@ -135,7 +135,7 @@ func (t *Topology) Narrow(d *Device, tenant Tenant) (other, full bool) {
 	if at == firstHome {
 		return false, false
 	}
-	own := Device{Key: d.Key, Blocked: d.Blocked, Seen: d.Seen}
+	own := Device{Key: d.Key, Blocked: d.Blocked, BlockedUntil: d.BlockedUntil, Seen: d.Seen}
 	if d.Blocked {
 		own.Enforce, own.Pace, own.Version = d.Enforce, d.Pace, d.Version
 	}

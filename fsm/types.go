@@ -65,6 +65,8 @@ type ClusterSpec struct {
 	// Budgets of CONNECTs that reach the brokers, over all gateways together; 0: none.
 	ConnectsPerSecond     uint32 `cbor:"13,keyasint,omitempty"` // of the whole cluster
 	NodeConnectsPerSecond uint32 `cbor:"14,keyasint,omitempty"` // of each of its nodes
+	// DeviceLimits apply to each device of the cluster.
+	DeviceLimits DeviceLimits `cbor:"40,keyasint,omitzero"`
 	// NotSticky is for brokers that share all sessions: devices go where the ring says, and nothing is recorded of them.
 	NotSticky bool `cbor:"15,keyasint,omitempty"`
 	// What new devices may write; over a bound they go where the ring says all the same, and nothing is recorded of them.
@@ -91,6 +93,9 @@ type ClusterSpec struct {
 
 // features returns the level that the spec belongs to.
 func (s *ClusterSpec) features() Features {
+	if s.DeviceLimits != (DeviceLimits{}) {
+		return Level7
+	}
 	if s.Ring.hasTightLoad() || len(s.DeviceSubscriptions) > 0 {
 		return Level7
 	}
@@ -304,6 +309,8 @@ type Device struct {
 	PinStrict bool   // refuse rather than fall back
 	Binding   NodeID // the node that accepted the device first, 0 for none
 	Blocked   bool
+	// BlockedUntil is when the block ends, 0 for never.
+	BlockedUntil UnixTime
 	// Enforce is what the operator's last change asked for sessions that began before it and are now in the wrong place, Pace how fast.
 	Enforce CloseMode
 	Pace    Pace

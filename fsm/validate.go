@@ -124,6 +124,9 @@ func (c *PutDevices) Validate() error {
 		if d.Cluster != nil && *d.Cluster != "" && !d.Cluster.Valid() {
 			return &Error{Code: CodeInvalid, Field: "cluster", Item: i, Message: "is not the name of a cluster"}
 		}
+		if d.BlockedUntil != 0 && (d.Blocked == nil || !*d.Blocked) {
+			return &Error{Code: CodeInvalid, Field: "blocked_until", Item: i, Message: "needs blocked to be true"}
+		}
 		if d.Pin != nil && *d.Pin != "" && !validText(string(*d.Pin), MaxNameBytes) {
 			return &Error{Code: CodeInvalid, Field: "pin", Item: i, Message: "is not the name of a node"}
 		}

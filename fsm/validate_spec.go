@@ -57,6 +57,9 @@ func (s *ClusterSpec) Validate() error {
 	if err := s.validateUpstream(); err != nil {
 		return err
 	}
+	if err := s.DeviceLimits.validate(""); err != nil {
+		return err
+	}
 	if err := s.validateDeviceSubscriptions(); err != nil {
 		return err
 	}

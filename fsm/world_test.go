@@ -190,6 +190,9 @@ func slowSum(tb testing.TB, t *Tables) (sum uint64, rows map[ClusterID]int) {
 		if d.Seen != 0 {
 			fields = append(fields, uint16(d.Seen))
 		}
+		if d.BlockedUntil != 0 {
+			fields = append(fields, d.BlockedUntil)
+		}
 		if r, _ := t.devices.get(d.Key); r.trail != "" {
 			m := d.Moved
 			fields[3] = fields[3].(uint8) + 1<<7

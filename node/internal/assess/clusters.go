@@ -154,7 +154,7 @@ func listChangedRules(before, after *fsm.Topology) (changed []fsm.Rule) {
 	bare := func(topo *fsm.Topology) (list []fsm.Rule, has map[fsm.Rule]bool) {
 		list, has = slices.Clone(topo.Rules.List()), map[fsm.Rule]bool{}
 		for i := range list {
-			list[i].Version = 0
+			list[i].Version, list[i].DeviceLimits = 0, fsm.DeviceLimits{} // limits route no device
 			has[list[i]] = true
 		}
 		return list, has
