@@ -50,6 +50,8 @@ func (t *Tables) apply(index uint64, c Command) Result {
 		return t.applyRemoveRule(index, c)
 	case *ReplaceRules:
 		return t.applyReplaceRules(index, c)
+	case *ChangeRebalance:
+		return t.applyChangeRebalance(index, c)
 	case *StartMove:
 		return t.applyStartMove(index, c)
 	case *ChangeMove:
@@ -314,6 +316,7 @@ func (t *Tables) applyPutSettings(index uint64, c *PutSettings) Result {
 		return refusal(err)
 	}
 	s.Expiry.change(c.Expiry)
+	s.Rebalance.applyChange(c.Rebalance)
 	s.Version = index
 	next := topo.edit(index)
 	next.Settings = s

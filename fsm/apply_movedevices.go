@@ -99,6 +99,8 @@ func (b *moveBatch) takes(r *row, to ClusterID) bool {
 		return false
 	case r.pin != 0, r.cluster == 0, s.From != "" && r.cluster != b.from, b.fromNode != 0 && r.binding != b.fromNode:
 		return false
+	case s.PlacedOnly && !r.isPlaced():
+		return false
 	case s.Rebalance:
 		return r.binding != 0
 	}

@@ -185,9 +185,13 @@ type PutSettings struct {
 
 	DeviceTopics *DeviceTopicsChange `cbor:"7,keyasint,omitempty"`
 	OtherTopics  *OtherTopics        `cbor:"8,keyasint,omitempty"`
+	Rebalance    *RebalanceChange    `cbor:"15,keyasint,omitempty"`
 }
 
 func (c *PutSettings) features() Features {
+	if c.Rebalance != nil {
+		return Level7
+	}
 	if c.DeviceTopics != nil || c.OtherTopics != nil {
 		return FeaturesFourth
 	}
@@ -313,6 +317,8 @@ func newCommand(k Kind) Command {
 		return new(RemoveRule)
 	case KindReplaceRules:
 		return new(ReplaceRules)
+	case KindChangeRebalance:
+		return new(ChangeRebalance)
 	case KindStartMove:
 		return new(StartMove)
 	case KindChangeMove:

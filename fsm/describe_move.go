@@ -40,6 +40,7 @@ func (c *StartMove) describeMove(before, after moveLog) Change {
 	d.add("pattern", "", s.Pattern)
 	d.add("percent", "", shareText(s.Share))
 	d.add("keys", "", boolText(s.Listed))
+	d.add("placed_only", "", boolText(s.PlacedOnly))
 	d.add("rate", "", numberText(s.Rate))
 	d.add("close", "", s.Close.String())
 	var waves []string

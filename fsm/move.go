@@ -40,6 +40,8 @@ type MoveSpec struct {
 	Arrive    uint32      `cbor:"13,keyasint"`           // seconds that a device which was connected has to arrive
 	// Force moves devices although the target lacks the subscriptions of a persistent application.
 	Force bool `cbor:"14,keyasint,omitempty"`
+	// PlacedOnly leaves out devices that an operator assigned or a routing rule placed. Level7.
+	PlacedOnly bool `cbor:"15,keyasint,omitempty"`
 }
 
 // MoveWave ends when Share of all devices of the move have moved. Then the move waits.

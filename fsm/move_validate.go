@@ -20,6 +20,9 @@ func (*MoveDevices) Kind() Kind { return KindMoveDevices }
 func (*MarkMoveDevices) Kind() Kind { return KindMarkMoveDevices }
 
 func (c *StartMove) features() Features {
+	if c.Spec.PlacedOnly {
+		return Level7
+	}
 	if c.EvenRing || c.Spec.Force {
 		return FeaturesFourth
 	}

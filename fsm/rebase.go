@@ -102,6 +102,7 @@ func (o Rebase) topology(from *Topology) *Topology {
 	t.lastCluster = max(t.lastCluster, o.Onto.lastCluster)
 	t.lastNode = max(t.lastNode, o.Onto.lastNode)
 	t.dropDrainOrders()
+	t.Rebalance = Rebalance{} // a restore ends every order to close sessions
 	t.mergeApplications(o.Onto.Applications)
 	t.mergeSharedTopics(o.Onto)
 	return t

@@ -19,6 +19,9 @@ func (t *Topology) restorable(inForce Features, identity func(string) error) err
 	if e := s.Expiry; e != (ExpirySettings{}) {
 		settings.Expiry = &ExpiryChange{Days: &e.Days, Never: &e.Never, PerDay: &e.PerDay}
 	}
+	if r := s.Rebalance; !r.IsZero() {
+		settings.Rebalance = &RebalanceChange{MaxReturns: &r.MaxReturns, Exclude: r.Exclude} // the fields with bounds
+	}
 	if len(s.DeviceTopics) > 0 || s.OtherTopics != (OtherTopics{}) {
 		settings.DeviceTopics, settings.OtherTopics = &DeviceTopicsChange{Templates: s.DeviceTopics}, &s.OtherTopics
 	}

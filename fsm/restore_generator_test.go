@@ -35,7 +35,7 @@ var commandMakers = map[Kind]struct {
 	KindSeen:            {1, func(o operator) Command { return &Seen{Keys: o.pickKeys()} }},
 	KindExpire:          {2, func(o operator) Command { return &Expire{Keys: o.pickKeys()} }},
 	KindRemoveGateway:   {1, func(o operator) Command { return &RemoveGateway{ID: o.gateway()} }},
-	KindRemoveCluster: {1, func(o operator) Command {
+	KindRemoveCluster: {3, func(o operator) Command {
 		c := o.pickCluster()
 		return &RemoveCluster{Name: c.Name, Force: o.oneIn(2), IfVersion: maybe(o.generator, c.Version)}
 	}},
@@ -49,6 +49,12 @@ var commandMakers = map[Kind]struct {
 			ID: o.gateway(), Name: "gw", Zone: orZero(o, "a"), PeerAddress: "10.0.0.9:7400",
 			APIAddress: orZero(o, "10.0.0.9:8080"), Release: orZero(o, "1.0"), Version: o.Uint64N(2),
 		}}
+	}},
+	KindChangeRebalance: {1, func(o operator) Command {
+		return &ChangeRebalance{
+			ID: o.tables.Topology().Rebalance.ID, State: pick(o.generator, RebalanceRunning, RebalanceStopped),
+			Millis: o.pickTime(), Sessions: o.pickRate(), Automatic: o.oneIn(2), Reason: orZero(o, "they came back"),
+		}
 	}},
 	KindNoteDiscovery: {1, func(o operator) Command {
 		return &NoteDiscovery{Cluster: o.clusterName(), Trouble: orZero(o, "no answer")}
@@ -186,6 +192,10 @@ func (o operator) makePutSettings() Command {
 		Closing:      maybe(g, ClosingChange{PerSecond: maybe(g, o.pickRate()), Stopped: maybe(g, o.oneIn(2))}),
 		DeviceTopics: maybe(g, DeviceTopicsChange{Templates: orZero(o, []TopicTemplate{"+/{key}/#"})}),
 		OtherTopics:  maybe(g, orZero(o, OtherTopics{Kind: OtherTopicsAll}, OtherTopics{OtherTopicsCluster, o.clusterName()})),
+		Rebalance: maybe(g, RebalanceChange{
+			Auto: maybe(g, o.oneIn(2)), AcrossZones: maybe(g, true), MaxKeepAlive: maybe[uint16](g, 900), WarmUp: maybe[uint16](g, 1),
+			MaxReturns: maybe[uint8](g, 99), SetExclude: o.oneIn(2), Exclude: orZero(o, []string{"gw"}),
+		}),
 		Expiry: maybe(g, ExpiryChange{
 			Days: maybe(g, pick[uint32](g, 0, 1, 1, MaxExpireDays)), Never: maybe(g, o.oneIn(3)),
 			PerDay: maybe(g, o.pickRate()),
@@ -208,7 +218,7 @@ func (o operator) makePutCluster() Command {
 		},
 		TLS:           orZero(o, &UpstreamTLS{}, &UpstreamTLS{ServerName: "b", CA: "env:CA", HandOver: true}, &UpstreamTLS{Insecure: true}),
 		ProxyProtocol: orZero(o, ProxyV2), ConnectsPerSecond: o.pickRate(), NodeConnectsPerSecond: o.pickRate(),
-		NotSticky: o.oneIn(4), MaxDevices: o.pickRate(), NewDevicesPerSecond: o.pickRate(),
+		NotSticky: o.oneIn(4), Capacity: o.pickRate(), MaxDevices: o.pickRate(), NewDevicesPerSecond: o.pickRate(),
 		ReturnsPerSecond: o.pickRate(), NoReturns: o.oneIn(2), CarrySessions: !o.oneIn(3), Sharing: orZero(o, SharingCluster, SharingNone),
 		DeviceLimits:        o.pickLimits(),
 		DeviceSubscriptions: orZero(o, []SubscriptionTemplate{"to/{key}", "all/# qos=0"}),
@@ -396,6 +406,7 @@ func (o operator) makeStartMove() Command {
 		From: from.Name, To: o.clusterName(), Prefix: orZero[DeviceKey](o, "dev-1", "dev-2"), Pattern: orZero(o, "dev-*"),
 		Share: orZero[uint32](o, ShareWhole/2), Rate: MaxRate, Close: CloseMode(o.IntN(3)), Arrive: MaxMoveArrive,
 		Waves: orZero(o, []MoveWave{{Share: 1, Wait: MaxMoveWait}}), Window: orZero(o, "22:00-05:00"), Force: o.oneIn(2),
+		PlacedOnly: o.oneIn(4),
 	}
 	if s.Rebalance = s.From == s.To; !s.Rebalance && o.oneIn(2) {
 		s.FromNode, s.Listed = orZero(o, o.pickNode(from).Name), o.oneIn(2)

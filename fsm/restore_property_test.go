@@ -98,8 +98,10 @@ func TestEveryStateRestores(t *testing.T) {
 		}
 	}
 	refused := []string{ // by Validate; other commands or the tables set them
-		"ExpirySettings.Days", "ExpirySettings.Never", "ExpirySettings.PerDay", "Rule.Version",
-		"Settings.DeviceTopics", "Settings.Expiry", "Settings.OtherTopics",
+		"ExpirySettings.Days", "ExpirySettings.Never", "ExpirySettings.PerDay",
+		"RebalanceSettings.AcrossZones", "RebalanceSettings.Auto", "RebalanceSettings.Exclude",
+		"RebalanceSettings.MaxKeepAlive", "RebalanceSettings.MaxReturns", "RebalanceSettings.WarmUp", "Rule.Version",
+		"Settings.DeviceTopics", "Settings.Expiry", "Settings.OtherTopics", "Settings.Rebalance",
 	}
 	if d := cmp.Diff(refused, commands.listUnset()); d != "" {
 		t.Errorf("no applied command had these fields: set them in restore_generator_test.go\n%s", d)

@@ -19,6 +19,8 @@ type Topology struct {
 	Clusters []*Cluster
 	Gateways []Gateway
 	Rules    *Rules // nil until the first rule was written
+	// Rebalance is the latest rebalance of the gateways. Level7.
+	Rebalance Rebalance
 	// Applications are the persistent sessions of application listeners, sorted by id.
 	Applications []*Application
 	// SharedTopics are sorted by id, so the oldest is first. Of two that overlap, one has all clusters of the other. Level7.
@@ -119,6 +121,7 @@ type topologyHead struct {
 	Features    Features  `cbor:"7,keyasint,omitempty"`
 	Day         Day       `cbor:"8,keyasint,omitempty"`
 	Expired     uint32    `cbor:"9,keyasint,omitempty"`
+	Rebalance   Rebalance `cbor:"30,keyasint,omitzero"`
 	Rules       bool      `cbor:"19,keyasint,omitempty"` // a part with the routing rules follows the gateways
 
 	Applications int    `cbor:"20,keyasint,omitempty"` // rows between the gateways and the rules
@@ -128,7 +131,7 @@ type topologyHead struct {
 
 func newTopology(h topologyHead) *Topology {
 	return &Topology{
-		Index: h.Index, Settings: h.Settings, lastCluster: h.LastCluster, lastNode: h.LastNode,
+		Index: h.Index, Settings: h.Settings, lastCluster: h.LastCluster, lastNode: h.LastNode, Rebalance: h.Rebalance,
 		Features: h.Features, Day: h.Day, expired: h.Expired, lastShared: h.LastShared,
 		byID: map[ClusterID]*Cluster{}, nodes: nodeIndex{},
 	}
@@ -136,7 +139,7 @@ func newTopology(h topologyHead) *Topology {
 
 func (t *Topology) head() topologyHead {
 	return topologyHead{
-		Index: t.Index, Settings: t.Settings, LastCluster: t.lastCluster, LastNode: t.lastNode,
+		Index: t.Index, Settings: t.Settings, LastCluster: t.lastCluster, LastNode: t.lastNode, Rebalance: t.Rebalance,
 		Clusters: len(t.Clusters), Gateways: len(t.Gateways), Features: t.Features, Day: t.Day, Expired: t.expired,
 		Rules: t.Rules != nil, Applications: len(t.Applications), SharedTopics: len(t.SharedTopics), LastShared: t.lastShared,
 	}

@@ -72,6 +72,8 @@ type ClusterSpec struct {
 	// What new devices may write; over a bound they go where the ring says all the same, and nothing is recorded of them.
 	MaxDevices          uint32 `cbor:"16,keyasint,omitempty"` // records that may name the cluster before new ones are no longer made; 0: no bound
 	NewDevicesPerSecond uint32 `cbor:"17,keyasint,omitempty"` // new bindings, over all gateways together; 0: no bound
+	// Capacity is how many devices the brokers can serve. It raises an alarm and refuses nothing. See [ClusterSpec.DeviceCapacity].
+	Capacity uint32 `cbor:"45,keyasint,omitempty"`
 	// ManagementCA is "env:NAME" or "file:/path" of PEM certificates to trust for the management URLs; empty: the system's.
 	ManagementCA string `cbor:"18,keyasint,omitempty"`
 	// Devices that are connected to another node than their own return to it when it is back, by being closed.
@@ -102,6 +104,9 @@ func (s *ClusterSpec) features() Features {
 	if s.StandbyWithoutQuorum {
 		return Level7
 	}
+	if s.Capacity > 0 {
+		return Level7
+	}
 	if s.Channel.features() == FeaturesFourth {
 		return FeaturesFourth
 	}
@@ -118,6 +123,11 @@ func (s *ClusterSpec) features() Features {
 		return FeaturesSecond
 	}
 	return FeaturesFirst
+}
+
+// DeviceCapacity returns Capacity, or MaxDevices if that is lower or the only one set. 0 means unknown.
+func (s *ClusterSpec) DeviceCapacity() int {
+	return int(min(cmp.Or(s.Capacity, s.MaxDevices), cmp.Or(s.MaxDevices, s.Capacity)))
 }
 
 // DefaultReturnsPerSecond is how many devices of a cluster return to their node in a second when its spec names no rate.
@@ -260,6 +270,8 @@ type Settings struct {
 	Closing ClosingSettings `cbor:"6,keyasint,omitzero"`
 	// Expiry says when bindings of devices that are not seen any more go.
 	Expiry ExpirySettings `cbor:"7,keyasint,omitzero"`
+	// Rebalance says how sessions are spread over the gateways. Level7.
+	Rebalance RebalanceSettings `cbor:"15,keyasint,omitzero"`
 	// DeviceTopics find the device key in a topic; empty: the default of [Topology.DeviceTopics].
 	DeviceTopics []TopicTemplate `cbor:"8,keyasint,omitempty"`
 	OtherTopics  OtherTopics     `cbor:"9,keyasint,omitzero"`

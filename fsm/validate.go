@@ -28,6 +28,9 @@ func (c *Init) Validate() error {
 	if err := checkClosePerSecond(s.Closing.PerSecond); err != nil {
 		return err
 	}
+	if !s.Rebalance.IsZero() {
+		return invalid("rebalance", "can be set once the gateways run")
+	}
 	if s.Expiry != (ExpirySettings{}) {
 		return invalid("expiry", "is set when the cluster of gateways knows it")
 	}
@@ -186,6 +189,9 @@ func (c *Bind) Validate() error {
 func (c *PutSettings) Validate() error {
 	if c.Identity != nil && !validText(*c.Identity, 256) {
 		return invalid("identity", "must be 1 to 256 bytes")
+	}
+	if err := c.Rebalance.validate(); err != nil {
+		return err
 	}
 	if ch := c.Closing; ch != nil && ch.PerSecond != nil {
 		if err := checkClosePerSecond(*ch.PerSecond); err != nil {

@@ -243,6 +243,9 @@ func slowSum(tb testing.TB, t *Tables) (sum uint64, rows map[ClusterID]int) {
 			head[21+i] = v
 		}
 	}
+	if topo.Rebalance.ID != 0 {
+		head[30] = topo.Rebalance
+	}
 	items := []any{head}
 	for _, c := range topo.Clusters {
 		items = append(items, *c)

@@ -56,6 +56,7 @@ var exemptions = map[fsm.Kind]string{
 	fsm.KindExpire:          "the leader gives it for devices that stayed away as long as the settings allow",
 	fsm.KindEndBlocks:       "the leader gives it at the time that the operator chose",
 	fsm.KindSwitchStandby:   "the leader gives it in an outage; the setting of the standby was assessed",
+	fsm.KindChangeRebalance: "devices return to the same broker node; its dry run counts the reconnects",
 	fsm.KindMoveDevices:     "it is a batch of a move, which was assessed as a whole",
 	fsm.KindMarkMoveDevices: "it is bookkeeping of a move",
 	fsm.KindRecorded:        "it adds the author to a command that was assessed before",
