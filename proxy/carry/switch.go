@@ -81,6 +81,21 @@ func (s *source) awaitsKept() bool {
 	return s.t.kept && s.state == draining && !s.t.hasPassed(s.t.carrier.timing.outage, s.since)
 }
 
+// awaitsShared reports whether a shared topic may still bring this broker a message that the target had before the device
+// subscribed there. If the gateway that carries the topic is silent, the next one needs several seconds to take over.
+func (s *source) awaitsShared() bool {
+	t := s.t
+	if s != t.holder || t.isSwitched() || t.hasPassed(t.carrier.timing.outage, t.announced) {
+		return false
+	}
+	topo := t.carrier.tables.Topology()
+	return slices.ContainsFunc(topo.SharedTopics, func(shared *fsm.SharedTopic) bool {
+		hears := func(sub fsm.Subscription) bool { return fsm.FiltersOverlap(sub.Filter, shared.Filter) }
+		return shared.Stopped == "" && topo.Joins(shared, fsm.Leg{Cluster: s.place.Cluster}) &&
+			slices.ContainsFunc(t.restore.known, hears)
+	})
+}
+
 func (t *transfer) isSwitched() bool { return !t.switched.IsZero() }
 
 func (t *transfer) switchPublishes() {

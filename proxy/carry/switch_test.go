@@ -209,3 +209,31 @@ func TestHolderIsReleasedSoonAfterTheDevice(t *testing.T) {
 	w.shorten(&w.carrier.timing.greeting)
 	west.expect(disconnect)
 }
+
+// The gateway that carries a shared topic is frozen, so the first message crosses from east to west late.
+func TestLateSharedMessageComesBeforeNewerOnes(t *testing.T) {
+	for filter, waits := range map[string]bool{commands: true, "others/#": false} {
+		w := newWorld(t, mqtt.V5, 1)
+		w.tables.Write(&fsm.PutSharedTopic{Filter: filter})
+		w.onLoop(func() { w.carrier.timing.outage = 3 * never })
+		w.unconfirmed.Store(true)
+		device, east, west := w.beginMove()
+		await.True(t, "the end of the usual wait", func() bool {
+			return w.inspect(func(t *transfer) bool {
+				if !t.switchFailed.IsZero() {
+					t.announced = t.announced.Add(-never)
+				}
+				return !t.switchFailed.IsZero()
+			})
+		})
+		w.awaitProof("an empty queue", func(p *proof) bool { return p.caughtUp })
+		east.send(w.message(0, 0, "second"))
+		if waits {
+			device.expectNothing()
+			west.send(w.message(0, 0, "first"))
+			device.expect(w.message(0, 0, "first"))
+			w.shorten(&w.carrier.timing.outage)
+		}
+		device.expect(w.message(0, 0, "second"))
+	}
+}

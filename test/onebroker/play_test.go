@@ -27,6 +27,9 @@ import (
 // have every step of the operator, every role, naps, a broadcast, retained values, and faults of gateways and brokers.
 const gateSeeds = "20,31,43,48,70,93,96,125,133,169,195,196"
 
+// panelSeeds join the gate's seeds, with the role Panel. In seed 10, devices move while gateways are frozen.
+var panelSeeds = []uint64{3, 10}
+
 var (
 	program    = flag.String("program", "../../bin/turnout", "the build that is judged")
 	seeds      = flag.String("seeds", gateSeeds, "seeds and ranges of them, such as 7,20-29")
@@ -179,6 +182,15 @@ func listHistories(t *testing.T, yield func(name string, h History) bool) {
 	for _, name := range splitList(*roles) {
 		if profile.Roles = append(profile.Roles, Role(name)); name != "none" && !slices.Contains(AllRoles, Role(name)) {
 			t.Fatalf("-roles: %q is not one of %q", name, AllRoles)
+		}
+	}
+	if *seeds == gateSeeds && *roles == "" {
+		sharing := profile
+		sharing.Roles = []Role{Panel}
+		for _, seed := range panelSeeds {
+			if !yield(fmt.Sprint("panel-", seed), Generate(seed, sharing)) {
+				return
+			}
 		}
 	}
 	end, ranges := time.Now().Add(*duration), splitList(*seeds)
