@@ -61,6 +61,7 @@ func (c *caller) sendOrders(orders []order) []error {
 			}
 		}
 	}
+	var flushed []uint64
 	for _, a := range fenceCall.Broadcast(c.tasks.ctx, c.peer, fenceRequest{c.tables.VisibleIndex(), orders}) {
 		if a.Err != nil {
 			silent := fmt.Errorf("%w: %s", errUnconfirmed, a.Gateway)
@@ -71,6 +72,27 @@ func (c *caller) sendOrders(orders []order) []error {
 		}
 		fail(a.Reply.Busy, errUnconfirmed)
 		fail(a.Reply.Keeping, fsm.ErrMessagesKept)
+		flushed = append(flushed, a.Reply.Flushed...)
 	}
+	fail(c.listUnflushed(orders, flushed), fsm.ErrMessagesKept)
 	return results
+}
+
+// listUnflushed returns the positions of the switches that must wait because a shared topic is between two gateways.
+// Nobody answers for it then, but brokers queue its messages.
+func (c *caller) listUnflushed(orders []order, flushed []uint64) (positions []int) {
+	t := c.tables.Topology()
+	missing := slices.DeleteFunc(slices.Clone(t.SharedTopics), func(s *fsm.SharedTopic) bool {
+		return s.Stopped != "" || slices.Contains(flushed, s.ID)
+	})
+	isOwed := func(l fsm.LeftPlace) bool {
+		joins := func(s *fsm.SharedTopic) bool { return t.Joins(s, fsm.Leg{Cluster: l.Cluster}) }
+		return l.Outcome.Waiting() && slices.ContainsFunc(missing, joins)
+	}
+	for i, o := range orders {
+		if len(missing) > 0 && o.Hold == 0 && slices.ContainsFunc(c.tables.StoredSession(o.Key, fsm.Tenant{}).Left, isOwed) {
+			positions = append(positions, i)
+		}
+	}
+	return positions
 }

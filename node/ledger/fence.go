@@ -36,14 +36,20 @@ type fenceReply struct {
 	Busy []int `cbor:"1,keyasint,omitempty"` // positions of the orders that still have publishes in flight
 	// Keeping has those for whose former places the gateway keeps a message to a group.
 	Keeping []int `cbor:"2,keyasint,omitempty"`
+	// Flushed has the IDs of the shared topics that the gateway carries, and whose messages have crossed.
+	Flushed []uint64 `cbor:"3,keyasint,omitempty"`
 }
+
+// flushFunc waits for the messages of shared topics that brokers have accepted so far. It returns the IDs of the topics
+// that this gateway carries, and whether their messages have crossed.
+type flushFunc = func(_ context.Context, switched []fsm.DeviceKey) (topics []uint64, crossed bool)
 
 // Fence tracks the publishes of one gateway for devices whose sessions are carried. A nil Fence tracks nothing.
 type Fence struct {
 	tables   *fsm.Tables
 	handOver atomic.Pointer[transit.Link] // nil unless an upgrade runs
 	keeps    atomic.Pointer[func(fsm.Place) bool]
-	flush    atomic.Pointer[func(context.Context, []fsm.DeviceKey) bool]
+	flush    atomic.Pointer[flushFunc]
 	stalls   stallGuard
 
 	mu       sync.Mutex // guards the rest
@@ -75,15 +81,13 @@ func NewFence(tables *fsm.Tables) *Fence {
 // others have taken it. A device that has left that broker may have subscribed too late at its new one.
 func (f *Fence) WatchGroups(keeps func(fsm.Place) bool) { f.keeps.Store(&keeps) }
 
-// WatchShares gives the fence a function that waits for the messages of shared topics that brokers have accepted so far,
-// and reports whether they have crossed. One that has not may have missed the device's subscription at its new broker.
-func (f *Fence) WatchShares(flush func(_ context.Context, switched []fsm.DeviceKey) bool) {
-	f.flush.Store(&flush)
-}
+// WatchShares makes switches wait for shared topics. A message that has not crossed may have missed the device's
+// subscription at its new broker.
+func (f *Fence) WatchShares(flush flushFunc) { f.flush.Store(&flush) }
 
 // listKeeping returns the positions of the orders whose devices have a session that waits for such messages.
-func (f *Fence) listKeeping(ctx context.Context, orders []order) (positions []int) {
-	hasCrossed := sync.OnceValue(func() bool {
+func (f *Fence) listKeeping(ctx context.Context, orders []order) (positions []int, flushed []uint64) {
+	hasCrossed := sync.OnceValue(func() (crossed bool) {
 		var switched []fsm.DeviceKey
 		for _, o := range orders {
 			if o.Hold == 0 {
@@ -91,7 +95,11 @@ func (f *Fence) listKeeping(ctx context.Context, orders []order) (positions []in
 			}
 		}
 		flush := f.flush.Load()
-		return flush == nil || (*flush)(ctx, switched)
+		if flush == nil {
+			return true
+		}
+		flushed, crossed = (*flush)(ctx, switched)
+		return crossed
 	})
 	keeps, answers := f.keeps.Load(), map[fsm.Place]bool{}
 	isOwed := func(l fsm.LeftPlace) bool {
@@ -105,7 +113,7 @@ func (f *Fence) listKeeping(ctx context.Context, orders []order) (positions []in
 			positions = append(positions, i)
 		}
 	}
-	return positions
+	return positions, flushed
 }
 
 // BeginPublish returns where a message for a device must be published. The place is zero if nothing would carry the
@@ -181,7 +189,7 @@ func (f *Fence) applyOrders(ctx context.Context, orders []order) (reply fenceRep
 			reply.Busy = append(reply.Busy, i)
 		}
 	}
-	reply.Keeping = f.listKeeping(ctx, orders)
+	reply.Keeping, reply.Flushed = f.listKeeping(ctx, orders)
 	return reply
 }
 

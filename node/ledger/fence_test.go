@@ -116,6 +116,21 @@ func TestSwitchWaitsForAKeptGroupMessage(t *testing.T) {
 	})
 }
 
+func TestSwitchWaitsForASharedTopicThatNobodyCarries(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.Write(&fsm.RaiseFeatures{Level: fsm.Level7})
+		w.Write(&fsm.PutSharedTopic{Filter: "rooms/#"})
+		w.fence.WatchGroups(func(fsm.Place) bool { return false })
+		id := w.tables.Topology().SharedTopics[0].ID
+		for carried, want := range map[uint64]error{id + 1: fsm.ErrMessagesKept, id: nil} {
+			w.fence.WatchShares(func(context.Context, []fsm.DeviceKey) ([]uint64, bool) { return []uint64{carried}, true })
+			if err := w.Switch(w.t.Context(), connectAt(east)); !errors.Is(err, want) {
+				w.t.Errorf("topic %d is shared and %d is carried: %v", id, carried, err)
+			}
+		}
+	})
+}
+
 // The tick of a frozen process is overdue, and so is that of one which waits for the leader afterwards.
 func TestPublishesWaitForTheTablesAfterAFreeze(t *testing.T) {
 	simulate(t, func(w *world) {

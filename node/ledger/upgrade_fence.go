@@ -83,6 +83,7 @@ func (f *Fence) answerForBoth(ctx context.Context, r fenceRequest) (fenceReply, 
 			return fenceReply{}, err
 		}
 		reply.Busy, reply.Keeping = append(reply.Busy, old.Busy...), append(reply.Keeping, old.Keeping...)
+		reply.Flushed = append(reply.Flushed, old.Flushed...)
 	}
 	return reply, nil
 }

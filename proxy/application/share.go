@@ -157,7 +157,7 @@ func (sh *Share) Flush(ctx context.Context, switched []fsm.DeviceKey) bool {
 	for i, key := range switched {
 		sh.arrived[key] = arrival{places[i], sh.arrivals}
 	}
-	return sh.awaitCrossings(ctx)
+	return sh.awaitCrossings(ctx) && sh.ctx.Err() == nil // one that ends leaves messages to the next gateway
 }
 
 // arrival says that a device had subscribed at a place before the crossings after a number were published.

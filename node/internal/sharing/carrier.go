@@ -178,11 +178,12 @@ func (c *Carrier) closeShare(id uint64) {
 	}
 }
 
-// Flush is [application.Share.Flush] for all topics of this gateway.
-func (c *Carrier) Flush(ctx context.Context, switched []fsm.DeviceKey) bool {
+// Flush is [application.Share.Flush] for all topics of this gateway. It also returns their IDs.
+func (c *Carrier) Flush(ctx context.Context, switched []fsm.DeviceKey) (topics []uint64, crossed bool) {
 	var behind atomic.Bool
 	var all sync.WaitGroup
-	for _, share := range c.listShares() {
+	for id, share := range c.listShares() {
+		topics = append(topics, id)
 		all.Go(func() {
 			if !share.Flush(ctx, switched) {
 				behind.Store(true)
@@ -190,7 +191,7 @@ func (c *Carrier) Flush(ctx context.Context, switched []fsm.DeviceKey) bool {
 		})
 	}
 	all.Wait()
-	return !behind.Load()
+	return topics, !behind.Load()
 }
 
 // survey knows which gateways are willing. The goroutine of Run owns it.
