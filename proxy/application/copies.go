@@ -30,13 +30,15 @@ type mark struct {
 }
 
 // sumContent ties a mark to its message, because a device may copy the properties of a request into its reply.
-func sumContent(topic, payload []byte) string {
-	return strconv.FormatUint(uint64(crc32.Update(crc32.ChecksumIEEE(topic), crc32.IEEETable, payload)), 36)
+func sumContent(topic, payload []byte) string { return string(appendSum(nil, topic, payload)) }
+
+func appendSum(dst, topic, payload []byte) []byte {
+	return strconv.AppendUint(dst, uint64(crc32.Update(crc32.ChecksumIEEE(topic), crc32.IEEETable, payload)), 36)
 }
 
 func (m mark) addTo(p *packet.Publish) {
 	text := append(strconv.AppendInt(make([]byte, 0, 64), m.sent.UnixMicro(), 36), ' ')
-	text = append(text, sumContent(p.Topic, p.Payload)...)
+	text = appendSum(text, p.Topic, p.Payload)
 	for _, leg := range m.earlier {
 		text = strconv.AppendUint(append(text, ' '), uint64(leg.Cluster), 36)
 		text = strconv.AppendUint(append(text, '.'), uint64(leg.Node), 36)

@@ -109,7 +109,8 @@ func joinsAny(t *fsm.Topology, shares []*fsm.SharedTopic, place fsm.Leg) bool {
 // spread gives each other member a copy.
 func (sh *Share) spread(c *crossing) {
 	t := sh.srv.opts.Tables.Topology()
-	older, next := sh.listOlderShares(t, c), mark{c.mark.sent, slices.Clip(c.mark.earlier)}
+	older, next := sh.listOlderShares(t, c), mark{c.mark.sent, append(make([]fsm.Leg, 0, 8), c.mark.earlier...)}
+	c.copies = slices.Grow(c.copies, max(0, len(sh.legs)-1))
 	for _, l := range sh.legs {
 		if l != c.origin && joinsAny(t, older, l.place) {
 			next.earlier = append(next.earlier, l.place)

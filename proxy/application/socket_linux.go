@@ -14,9 +14,10 @@ func setLowWater(conn net.Conn, bytes int32) {
 	setOption(conn, syscall.SOL_SOCKET, syscall.SO_RCVLOWAT, bytes)
 }
 
-// acknowledgeSegments makes the kernel send a TCP acknowledgement that it would otherwise delay by 40 ms.
+// acknowledgeSegments makes the kernel send a TCP acknowledgement that it would otherwise delay by 40 ms. With an even
+// value, Linux delays the later ones again, so the broker keeps joining small packets.
 func acknowledgeSegments(conn net.Conn) {
-	setOption(conn, syscall.IPPROTO_TCP, syscall.TCP_QUICKACK, 1)
+	setOption(conn, syscall.IPPROTO_TCP, syscall.TCP_QUICKACK, 2)
 }
 
 func setOption(conn net.Conn, level, option uintptr, value int32) {

@@ -21,6 +21,8 @@ const (
 	groupTopic  = "groups/all"
 	// wideWindow replaces Mosquitto's default of 20 unacknowledged messages for each connection.
 	wideWindow = "max_inflight_messages 1000\n"
+	// nagle restores Mosquitto's default, which joins small packets and can delay one by 40 ms.
+	nagle = "set_tcp_nodelay false\n"
 )
 
 // shareTopic returns when the gateway has subscribed at all brokers.
@@ -117,8 +119,8 @@ func startGroup(b *testing.B, brokers []string) (flows []*flow) {
 // BenchmarkSharedRate compares a shared group topic with Mosquitto's bridges. A message counts once, and must reach
 // three brokers.
 func BenchmarkSharedRate(b *testing.B) {
-	for i, settings := range []string{"", wideWindow} {
-		b.Run([]string{"window20", "window1000"}[i], func(b *testing.B) {
+	for i, settings := range []string{"", wideWindow, nagle, wideWindow + nagle} {
+		b.Run([]string{"window20", "window1000", "window20nagle", "window1000nagle"}[i], func(b *testing.B) {
 			brokers, pid := startShared(b, settings)
 			compareRates(b,
 				candidate{"turnout", startGroup(b, brokers), pid},
