@@ -290,7 +290,7 @@ groups:
           description: "Every write of the cluster waits for a majority of such writes."
           runbook: docs/alerts.md#turnoutlogwritesslow
       - alert: TurnoutSnapshotsMissing
-        expr: turnout_raft_applied_index - turnout_raft_last_snapshot_index > 1000000
+        expr: turnout_raft_applied_index - turnout_raft_last_snapshot_index > 1000000 + turnout_tables_devices / 4
         for: 30m
         labels: {severity: warning}
         annotations:

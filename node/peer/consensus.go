@@ -26,8 +26,9 @@ type consensus struct {
 	snapshots raft.SnapshotStore
 	halted    chan struct{} // closed when Raft is told to stop
 	machine   *tablesFSM
-	// maxTrailing is how many entries stay in the log after a snapshot if they are small.
+	// maxTrailing is how many entries stay in the log after a snapshot if they and the tables are small.
 	maxTrailing uint64
+	minEntries  uint64 // between two snapshots of small tables
 	notify      chan bool
 	stop        chan struct{}
 	stopping    sync.Once // closes stop
@@ -130,7 +131,7 @@ func (n *raftNode) newRaft(c *consensus) (err error) {
 		}
 	}()
 	conf := n.raftConfig(c.notify)
-	c.maxTrailing = conf.TrailingLogs
+	c.maxTrailing, c.minEntries = conf.TrailingLogs, conf.SnapshotThreshold
 	c.Raft, err = raft.NewRaft(conf, c.machine, c.store, c.store, c.snapshots, c.transport)
 	// From here on Raft's own goroutines use the store, and would panic over its errors.
 	c.store.Started()

@@ -31,6 +31,7 @@ func (n *raftNode) watchLog() {
 		if c == nil || n.ctx.Err() != nil {
 			continue
 		}
+		n.compactor.MinEntries = c.minEntries
 		if err := n.compactor.Compact(n.ctx, c, c.maxTrailing); err != nil && n.ctx.Err() == nil {
 			n.logger.Warn("log not compacted", "error", err)
 			sleep.For(n.ctx, compactRetry*n.timing.Tick)

@@ -1,8 +1,12 @@
 package raftstore
 
 import (
+	"errors"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
 )
 
 func TestSnapshotLimit(t *testing.T) {
@@ -109,5 +113,65 @@ func TestLogStaysAfterRestart(t *testing.T) {
 	stop()
 	if err := again.Close(); err != nil {
 		t.Error(err)
+	}
+}
+
+// Beside large tables, Raft's own snapshots are rare. The entries after one outlast the next, for a gateway that is
+// still restoring it.
+func TestSmallEntriesBesideLargeTables(t *testing.T) {
+	const minimum, period = 4, 24
+	s, _ := openTest(t, Options{})
+	node, stop := startNode(t, s, &recorder{}, minimum)
+	defer stop()
+	rc := node.ReloadableConfig()
+	rc.SnapshotThreshold = minimum
+	if err := node.ReloadConfig(rc); err != nil {
+		t.Fatal(err)
+	}
+	c := Compactor{Store: s, MinEntries: minimum, Records: func() int { return period * snapshotBytesPerEntry / bytesPerRecord }}
+	if err := c.Compact(t.Context(), node, minimum); err != nil {
+		t.Fatal(err)
+	}
+	rc = node.ReloadableConfig()
+	rc.SnapshotInterval = 5 * time.Millisecond
+	apply(t, node, "x")
+	// A snapshot makes Raft read the new interval.
+	if err := errors.Join(node.ReloadConfig(rc), node.Snapshot().Error()); err != nil {
+		t.Fatal(err)
+	}
+	for range 3 {
+		before := s.Snapshots.Latest().Index
+		for range period {
+			apply(t, node, "x")
+		}
+		eventually(t, "the next snapshot", func() error {
+			if s.Snapshots.Latest().Index == before {
+				return errors.New("none yet")
+			}
+			return nil
+		})
+		if first, err := s.Log.FirstIndex(); err != nil || first > before+1 {
+			t.Fatalf("the log begins at %d, the previous snapshot is of %d (%v)", first, before, err)
+		}
+		// Raft counts entries that it has stored and not applied yet.
+		if list, err := s.Snapshots.List(); err != nil || list[0].Index-list[1].Index < period-1 {
+			t.Fatalf("snapshots come too often: %v, %v", list, err)
+		}
+	}
+}
+
+func TestLongPrefixIsDeletedInChunks(t *testing.T) {
+	s, _ := openTest(t, Options{})
+	const far = 1 << 40 // as after a restore
+	var entries []*raft.Log
+	for _, index := range []uint64{1, deleteChunk, deleteChunk + 1, far, far + 1} {
+		entries = append(entries, &raft.Log{Index: index, Term: 1})
+	}
+	log, _ := s.ForNode(nil)
+	if err := errors.Join(log.StoreLogs(entries), log.DeleteRange(1, far)); err != nil {
+		t.Fatal(err)
+	}
+	if first, err := log.FirstIndex(); err != nil || first != far+1 {
+		t.Errorf("the log begins at %d, %v", first, err)
 	}
 }

@@ -208,6 +208,7 @@ func (l *Log) DeleteRange(low, high uint64) error {
 	if err := l.commit("log", func() error { return l.bolt.DeleteRange(low, high) }); err != nil {
 		return fmt.Errorf("delete log: %w", err)
 	}
+	l.sizes.forget(high)
 	return nil
 }
 

@@ -99,14 +99,33 @@ func (l *NodeLog) SetUint64(key []byte, v uint64) error {
 // DeleteRange implements raft.LogStore. Raft deletes the end of the log when another leader's entries replace it, and then relies on that: this is
 // repeated until it succeeds. At the beginning it deletes what a snapshot holds, which can as well happen after the next snapshot.
 func (l *NodeLog) DeleteRange(low, high uint64) error {
-	remove := func() error { return l.Log.DeleteRange(low, high) }
 	last, err := l.LastIndex()
-	if err == nil && high >= last {
-		return l.retry(remove)
+	if err != nil {
+		return err
 	}
-	err = remove()
-	if err != nil && l.monitor.freeBallast(err) {
-		err = remove()
+	if high >= last {
+		return l.retry(func() error { return l.Log.DeleteRange(low, high) })
 	}
-	return err
+	for low <= high {
+		end := min(high, low+deleteChunk-1)
+		if err = l.Log.DeleteRange(low, end); err != nil && l.monitor.freeBallast(err) {
+			err = l.Log.DeleteRange(low, end)
+		}
+		if err != nil || end == high {
+			return err
+		}
+		select {
+		case <-l.stop:
+			return nil // the next snapshot deletes the rest
+		default:
+		}
+		if low, err = l.FirstIndex(); err != nil || low == 0 { // a restore leaves a gap in the indexes
+			return err
+		}
+	}
+	return nil
 }
+
+// deleteChunk is how many old entries one transaction deletes. New entries wait for it, and a snapshot of large tables
+// replaces millions.
+const deleteChunk = 16384

@@ -1,39 +1,41 @@
 package raftstore
 
 import (
+	"slices"
 	"sync"
 
 	"github.com/hashicorp/raft"
 )
 
-// logSizes knows the size in bytes of the last entries of the log.
+// logSizes knows the size in bytes of the entries at the end of the log that this process has written or verified.
 type logSizes struct {
-	mu   sync.Mutex
-	last uint64
-	ring [1 << 14]entrySize // by index
-}
-
-type entrySize struct {
-	index uint64
-	total uint64 // bytes of all entries added since the start of the process, up to and including this one
+	mu     sync.Mutex
+	first  uint64   // index of totals[0]
+	totals []uint64 // running sum of the bytes, up to and including each entry
 }
 
 // entryOverhead is roughly what an entry takes beside its data.
 const entryOverhead = 64
 
-func (s *logSizes) at(index uint64) *entrySize { return &s.ring[index%uint64(len(s.ring))] }
-
 func (s *logSizes) add(entries []*raft.Log) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, e := range entries {
-		n := uint64(len(e.Data) + entryOverhead)
-		before := *s.at(e.Index - 1)
-		if before.index != e.Index-1 { // the first entry, or there is a gap
-			before.total = s.at(s.last).total
+		if e.Index <= s.first || e.Index > s.first+uint64(len(s.totals)) { // the entry before it is unknown
+			s.first, s.totals = e.Index, []uint64{0}
+			continue
 		}
-		*s.at(e.Index) = entrySize{e.Index, before.total + n}
-		s.last = e.Index
+		at := e.Index - s.first // before the end if another leader replaces entries
+		s.totals = append(s.totals[:at], s.totals[at-1]+uint64(len(e.Data)+entryOverhead))
+	}
+}
+
+// forget drops the entries before index, unless that is at the end of the log.
+func (s *logSizes) forget(index uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if index > s.first && index+1 < s.first+uint64(len(s.totals)) {
+		s.first, s.totals = index, s.totals[index-s.first:]
 	}
 }
 
@@ -41,37 +43,21 @@ func (s *logSizes) add(entries []*raft.Log) {
 func (s *logSizes) after(index uint64) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n, bytes, _ := s.walk(^uint64(0))
-	if s.last <= index {
+	at := max(index, s.first) - s.first
+	if at >= uint64(len(s.totals)) {
 		return 0
 	}
-	if at := s.at(index); at.index == index && s.last-index <= n {
-		return s.at(s.last).total - at.total
-	}
-	return bytes
+	return s.totals[len(s.totals)-1] - s.totals[at]
 }
 
 // within returns how many of the last entries fit into so many bytes. known is false if it ran out of known entries first.
 func (s *logSizes) within(bytes uint64) (n uint64, known bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n, _, known = s.walk(bytes)
-	return n, known
-}
-
-// walk goes back from the last entry as long as the entries fit into maxBytes. full says that it stopped at an entry that did not fit,
-// and not because older entries are unknown.
-func (s *logSizes) walk(maxBytes uint64) (entries, bytes uint64, full bool) {
-	end := s.at(s.last).total
-	for i := s.last; i > 0 && entries+1 < uint64(len(s.ring)); i-- {
-		before := s.at(i - 1)
-		if s.at(i).index != i || before.index != i-1 {
-			break
-		}
-		if end-before.total > maxBytes {
-			return entries, bytes, true
-		}
-		entries, bytes = entries+1, end-before.total
+	last := len(s.totals) - 1
+	if last < 0 {
+		return 0, false
 	}
-	return entries, bytes, false
+	at, _ := slices.BinarySearch(s.totals, s.totals[last]-min(bytes, s.totals[last]))
+	return uint64(last - at), at > 0
 }

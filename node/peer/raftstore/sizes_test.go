@@ -38,10 +38,11 @@ func TestLogSizes(t *testing.T) {
 	s.add([]*raft.Log{entry(100, 200), entry(101, 200)}) // a snapshot was installed
 	check("behind a gap", s.after(100), 200)
 	within("not over a gap", 100000, 1, false)
-	for i := uint64(102); i < 102+2*uint64(len(s.ring)); i++ {
+	for i := uint64(102); i < 100_002; i++ {
 		s.add([]*raft.Log{entry(i, 100)})
 	}
-	if n := s.after(50); n < 100*uint64(len(s.ring))/2 {
-		t.Errorf("%d bytes behind what fell out of the ring", n)
-	}
+	check("a long log", s.after(101), 9_990_000)
+	s.forget(100_001) // a truncation of the tail
+	s.forget(99_001)
+	check("after a compaction", s.after(50), 100_000)
 }
