@@ -132,6 +132,9 @@ func (d *Directory) Run(ctx context.Context) {
 	d.end()
 	running.Wait()
 	d.publisher.handleInputs(true)
+	if p := d.publisher.presence; p != nil {
+		p.flushWaiting()
+	}
 }
 
 // awaitFeatureLevel meanwhile does the work of upgrades, which need no other gateway's directory.

@@ -11,7 +11,7 @@ import (
 const (
 	queryPause    = time.Second // before a query is repeated
 	maxPerTick    = 20_000      // queries, and repeated online events
-	maxDepartures = 1 << 20     // further ones are forgotten, and a reset event says so
+	maxDepartures = 1 << 20     // on top of mostSessions; further ones are forgotten, and a reset event says so
 	// repeatWait lets all owners report and takeovers finish before online events are repeated.
 	repeatWait = 2 * time.Second
 )
@@ -27,6 +27,10 @@ type presence struct {
 	overflows  uint64                        // of the Reporter, as last seen
 	cutOff     bool                          // of the view, as last seen
 
+	waiting      onlineQueue
+	unannounced  map[*session.Session]struct{} // quiet sessions that need an online event after all
+	mostSessions int                           // that this process has had when one ended
+
 	// A repetition sends an online event for every live session, because the receiver may have wrong ones.
 	repeatAt     time.Time      // when it starts or started; zero: there is none
 	repeatCursor uint64         // id of the last session
@@ -38,11 +42,6 @@ func (o *Options) describeSession(s *session.Session, reason string, at int64) D
 	d := describeDevice(o.Tables.Topology(), s.Key, s.ClientID(), &record{place: s.Place, tenant: s.Tenant})
 	d.Gateway, d.GatewayName, d.Reason, d.At = o.Self, o.Name, reason, at
 	return d
-}
-
-func (p *presence) reportOnline(s *session.Session, at int64) {
-	delete(p.quiet, s)
-	p.Reporter.ReportDevice(true, new(p.describeSession(s, reasonAccepted, at)))
 }
 
 // reportArrival sends an online event, unless the device only came back to the same place. It reports whether it did.
@@ -58,24 +57,11 @@ func (p *presence) reportArrival(s *session.Session, r *record, at int64) bool {
 	// During an upgrade, the owner may lack the records from which it would see that.
 	news = news || slices.ContainsFunc(p.streams.view.ids, p.Excuses)
 	if news {
-		p.reportOnline(s, at)
+		p.reportOnline(s, onlineEvent{at: at, first: true})
 	} else {
 		p.quiet[s] = struct{}{}
 	}
 	return news
-}
-
-// announceQuiet sends the online events that were left out. After a repair of the directory, no owner can tell whether
-// these devices were at another gateway in between.
-func (p *presence) announceQuiet() {
-	now := time.Now().UnixMilli()
-	for s := range p.quiet {
-		if s.Connected() {
-			p.repeated = p.Sessions.Clock.Next()
-			p.reportOnline(s, now)
-		}
-	}
-	clear(p.quiet)
 }
 
 // listOlder returns the departures of older sessions of the same device.
@@ -90,7 +76,7 @@ func (p *presence) awaitReturn(s *session.Session, r record, reason string, at i
 	for _, d := range p.listOlder(&r) {
 		p.dropDeparture(d)
 	}
-	if len(p.departures.byDue) >= maxDepartures {
+	if p.mostSessions = max(p.mostSessions, p.Sessions.Len()); len(p.departures.byDue) >= maxDepartures+p.mostSessions {
 		p.streams.sendRecord(kindDrop, &r)
 		p.scheduleReset(ReasonDropped)
 		return
@@ -100,10 +86,11 @@ func (p *presence) awaitReturn(s *session.Session, r record, reason string, at i
 	if r.begun < p.repeated || p.announced[s.Begun] {
 		r.flags, notice = r.flags|flagRepeated, kindPut
 	}
+	_, unannounced := p.unannounced[s]
 	p.departures.add(&departure{
 		record: r, event: p.describeSession(s, reason, at), due: time.Now().Add(p.OfflineAfter),
 		// If the device has another session here, the last online event may be about that one.
-		trusted: p.repeatAt.IsZero() && p.Sessions.NewestOfHash(r.device, func(other *session.Session) bool {
+		trusted: !unannounced && p.repeatAt.IsZero() && p.Sessions.NewestOfHash(r.device, func(other *session.Session) bool {
 			return other.Place != s.Place
 		}) == nil,
 	})
@@ -143,9 +130,10 @@ func (p *presence) advance(now time.Time) {
 	}
 	p.cutOff = p.streams.view.cutOff
 	backlog := p.readBacklog(now)
-	room := min(backlog.Room, maxPerTick)
+	room := min(p.fillRoom(), maxPerTick)
 	if !backlog.Failing {
 		room -= p.continueRepetition(now, (room+1)/2)
+		room -= p.continueAnnouncing(now, (room+1)/2)
 	}
 	again := now.Add(queryPause + p.streams.view.queryDelay() + p.streams.view.markerPause())
 	for room > 0 {
@@ -195,7 +183,7 @@ func (p *presence) applyVerdict(from fsm.GatewayID, m *message) {
 		for i, id := range p.streams.findTargets(&d.record) {
 			d.gone[i] = d.gone[i] || id == from || id == ""
 		}
-		if d.gone[0] && d.gone[1] {
+		if d.gone[0] && d.gone[1] && p.fillRoom() > 0 { // without room, the query is repeated
 			p.reportOffline(d)
 		}
 	}
@@ -222,7 +210,7 @@ func (p *presence) repeatOnline(r *record) {
 	s := p.Sessions.NewestOfHash(r.device, func(s *session.Session) bool { return !topo.Separates(s.Tenant, r.tenant) })
 	if s != nil && s.Connected() {
 		p.announced[s.Begun] = true
-		p.reportOnline(s, now.UnixMilli())
+		p.reportOnline(s, onlineEvent{at: now.UnixMilli()})
 	} else if !r.has(flagTakeover) { // the table does not file it under its hash
 		p.scheduleRepetition(now)
 	}
@@ -264,7 +252,7 @@ func (p *presence) scheduleReset(reason string) {
 
 // continueRepetition sends up to limit online events, and returns how many it sent.
 func (p *presence) continueRepetition(now time.Time, limit int) (sent int) {
-	if p.repeatAt.IsZero() || now.Before(p.repeatAt) {
+	if p.repeatAt.IsZero() || now.Before(p.repeatAt) || len(p.waiting.order) > 0 {
 		return 0
 	}
 	p.repeated = p.Sessions.Clock.Next()
@@ -273,7 +261,7 @@ func (p *presence) continueRepetition(now time.Time, limit int) (sent int) {
 			return sent
 		}
 		if p.repeatCursor = s.ID; isNamed(s) {
-			p.reportOnline(s, now.UnixMilli())
+			p.reportOnline(s, onlineEvent{at: now.UnixMilli()})
 			sent++
 		}
 	}

@@ -117,6 +117,8 @@ func (p *publisher) run(ctx context.Context) {
 			p.sendClock()
 			if p.presence != nil && whole {
 				p.presence.advance(time.Now())
+			} else if p.presence != nil {
+				p.presence.fillRoom()
 			}
 			p.streams.flushUrgent()
 		}
@@ -191,8 +193,7 @@ func (p *publisher) beginSession(in input) {
 func (p *publisher) endSession(in input) {
 	s := in.session
 	if p.presence != nil {
-		delete(p.presence.quiet, s)
-		defer delete(p.presence.announced, s.Begun)
+		defer p.presence.forgetSession(s)
 	}
 	r := p.trackSession(s)
 	if key := (groupKey{s.Key, s.Tenant.RuleHash()}); s.ClientID() == "" {

@@ -120,13 +120,19 @@ func (p *publisher) describePresence() lastPresence {
 	if pr == nil {
 		return lastPresence{}
 	}
+	if pr.flushWaiting() {
+		pr.scheduleRepetition(time.Now())
+	}
 	backlog := pr.readBacklog(time.Now())
 	out := lastPresence{
 		Quiet: map[session.Moment]bool{}, Repeating: !pr.repeatAt.IsZero(), Repeated: pr.repeated,
-		ResetReason: pr.resetReason, CutOff: pr.cutOff, Repaired: p.streams.repaired,
+		ResetReason: pr.resetReason, CutOff: pr.cutOff, Repaired: p.streams.repaired || len(pr.unannounced) > 0,
 	}
 	if len(pr.announced) > 0 {
 		out.Repeated = p.Sessions.Clock.Next()
+	}
+	for s := range pr.unannounced {
+		out.Quiet[s.Begun] = true
 	}
 	for s := range pr.quiet {
 		out.Quiet[s.Begun] = true
@@ -280,8 +286,7 @@ func (d *Directory) reportLostSuccessor() {
 	list, now := p.handOver.arrived, time.Now().UnixMilli()
 	for _, s := range p.handOver.released {
 		list = append(list, p.describeLost(s))
-		delete(p.presence.quiet, s)
-		delete(p.presence.announced, s.Begun)
+		p.presence.forgetSession(s)
 	}
 	for i := range list {
 		list[i].At = now

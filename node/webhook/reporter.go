@@ -22,13 +22,18 @@ func (w *Webhook) ReportGateway(g directory.GatewayEvent) {
 	}})
 }
 
-// Backlog implements directory.Reporter. Half of the buffer is kept for events that cannot wait.
+// Backlog implements directory.Reporter. Half of the buffer is kept for events that cannot wait. A successor
+// keeps more, because the queue of the old process must fit too.
 func (w *Webhook) Backlog() directory.Backlog {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	waiting := len(w.queue) + len(w.batch)
+	limit, inheriting := (w.options.Config.Buffer+1)/2, w.handOver.Load().InSuccessor()
+	if inheriting {
+		limit = (limit + 1) / 2
+	}
 	return directory.Backlog{
-		Done: w.number - uint64(waiting), Room: (w.options.Config.Buffer+1)/2 - waiting, Overflows: w.overflows,
-		Failing: w.failure != "" && waiting > 0, Last: w.number, Inheriting: w.handOver.Load().InSuccessor(),
+		Done: w.number - uint64(waiting), Room: limit - waiting, Overflows: w.overflows,
+		Failing: w.failure != "" && waiting > 0, Last: w.number, Inheriting: inheriting,
 	}
 }
