@@ -188,6 +188,7 @@ func specFrom(in *client.ClusterSpec) fsm.ClusterSpec {
 	}
 	s.NoReturns, s.ReturnsPerSecond = in.ReturnHome != nil && !*in.ReturnHome, in.ReturnsPerSecond
 	s.Standby, s.StandbyAfter, s.StandbyReturn = fsm.ClusterName(in.Standby), in.StandbyAfterSeconds, in.StandbyReturnSeconds
+	s.StandbyWithoutQuorum = in.StandbyWithoutQuorum && in.Standby != "" // an older client that ends the standby cannot clear it
 	return s
 }
 
@@ -209,6 +210,7 @@ func specJSON(s *fsm.ClusterSpec) client.ClusterSpec {
 		Sticky: &sticky, Sharing: s.Sharing, MaxDevices: s.MaxDevices, NewDevicesPerSecond: s.NewDevicesPerSecond,
 		ReturnsPerSecond: s.ReturnsPerSecond, CarrySessions: s.CarrySessions,
 		Standby: string(s.Standby), StandbyAfterSeconds: s.StandbyAfter, StandbyReturnSeconds: s.StandbyReturn,
+		StandbyWithoutQuorum: s.StandbyWithoutQuorum,
 	}
 	// Always present: released clients of revision 2 do not name their revision, and show it by sending this field back.
 	out.ReturnHome = new(!s.NoReturns)

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"slices"
 
 	"github.com/turnout-mqtt/turnout/api/client"
 )
@@ -18,6 +19,12 @@ func (a *API) registerFleetHealth() {
 			if a.opts.FleetHealth == nil {
 				return nil, ErrUnreachable
 			}
-			return list(a.tables.Index(), a.opts.FleetHealth.JudgeFleet(ctx)), nil
+			health := a.opts.FleetHealth.JudgeFleet(ctx)
+			for _, g := range a.opts.Gateways.ListGateways() {
+				if g.Warning != "" && !slices.Contains(health.Warnings, g.Warning) {
+					health.Warnings = append(health.Warnings, g.Warning)
+				}
+			}
+			return list(a.tables.Index(), health), nil
 		})
 }

@@ -34,7 +34,7 @@ var replaceable = map[string]struct {
 		`{"driver":"static","addresses":{"e1":"h:1"},"management_ca":"env:CA","return_home":false,"returns_per_second":7,
 		"carry_sessions":true,"device_subscriptions":["to/{key}"],"tls":{"cert":"env:CERT","key":"env:KEY","hand_over":true},
 		"channel":{"kind":"mqtt","url":"mqtts://h:1","ca":"env:CA","reply_topic":"r/{key}","reply_credential":"env:R"},
-		"sharing":"shared","standby":"west","standby_after_seconds":20,"standby_return_seconds":30}`,
+		"sharing":"shared","standby":"west","standby_after_seconds":20,"standby_return_seconds":30,"standby_without_quorum":true}`,
 	},
 	"/v1/policy": {
 		client.PolicyPut{}, "policy cluster",

@@ -155,6 +155,7 @@ func (n *Node) startFileWriters(duties context.Context) {
 func (n *Node) openListeners(ctx context.Context) (context.Context, error) {
 	duties, cancel := context.WithCancel(context.Background())
 	n.duties = cancel
+	n.startStandbys(duties)
 	n.startDirectory(duties)
 	n.startApplicationDuties(duties)
 	if err := n.gateway.Open(ctx); err != nil {
@@ -187,11 +188,6 @@ func (n *Node) openListeners(ctx context.Context) (context.Context, error) {
 		SetAlarm: n.peer.SetAlarm, Logger: n.partLogger("outage"), Upgrading: n.isAnyGatewayUpgrading,
 	}
 	n.wg.Go(func() { n.peer.RunWhileLeader(duties, judge.Lead) })
-	standby := &duty.Standby{
-		Tables: n.tables, Proposer: n.peer, Pulses: n.fleet.Pulses, Logger: n.partLogger("standby"),
-		SetAlarm: n.alarmSetter(peer.AlarmStandby),
-	}
-	n.wg.Go(func() { n.peer.RunWhileLeader(duties, standby.Lead) })
 	sets := &duty.Sets{Tables: n.tables, SetAlarm: n.alarmSetter(peer.AlarmSubscriptionSets)}
 	n.wg.Go(func() { n.peer.RunWhileLeader(duties, sets.Lead) })
 	n.wg.Go(func() { n.peer.RunWhileLeader(duties, n.moves.Lead) })

@@ -22,6 +22,7 @@ type gateways struct {
 func (g gateways) ListGateways() []client.Gateway {
 	rows, s := g.tables.Topology().Gateways, g.status()
 	out := make([]client.Gateway, len(rows))
+	zone := peer.FindQuorumZone(g.tables.Topology(), s.Servers)
 	for i, row := range rows {
 		out[i] = client.Gateway{
 			ID: string(row.ID), Name: row.Name, Zone: row.Zone, PeerAddress: row.PeerAddress, APIAddress: row.APIAddress, Release: row.Release,
@@ -31,6 +32,9 @@ func (g gateways) ListGateways() []client.Gateway {
 			if server.ID == row.ID {
 				out[i].Role = role(server)
 			}
+		}
+		if out[i].Role == "voter" && row.Zone == zone.Name {
+			out[i].Warning = zone.Warning()
 		}
 		for _, m := range s.Members {
 			if m.ID == row.ID {

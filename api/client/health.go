@@ -13,6 +13,7 @@ const (
 type FleetHealth struct {
 	Verdict  string          `json:"verdict" enum:"healthy,degraded,unhealthy" doc:"unhealthy: an alarm is on"`
 	Problems []HealthProblem `json:"problems" nullable:"false" doc:"Alarms first; empty when healthy"`
+	Warnings []string        `json:"warnings,omitempty" nullable:"false" doc:"Risks of the setup, which do not change the verdict"`
 	Coverage
 }
 

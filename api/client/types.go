@@ -37,6 +37,7 @@ type ClusterSpec struct {
 	Standby              string `json:"standby,omitempty" since:"2" doc:"Name of the cluster that takes the devices while no node of this one answers"`
 	StandbyAfterSeconds  uint32 `json:"standby_after_seconds,omitempty" since:"2" doc:"How long no node may have answered before the standby is used, 10 to 86400; 0 or left out: 300"`
 	StandbyReturnSeconds uint32 `json:"standby_return_seconds,omitempty" since:"2" doc:"How long the cluster must have answered again before its devices return, 10 to 86400; 0 or left out: 300"`
+	StandbyWithoutQuorum bool   `json:"standby_without_quorum,omitempty" since:"4" doc:"Gateways without a leader switch by themselves. In a partition, both clusters may then serve devices"`
 
 	CarrySessions bool `json:"carry_sessions,omitempty" since:"3" doc:"Subscriptions, queued and retained messages follow a device when it leaves this cluster or its node"`
 
@@ -353,6 +354,7 @@ type Gateway struct {
 	Liveness    string `json:"liveness" doc:"alive, suspect, failed, left or unknown, as gossip has it"`
 	Draining    bool   `json:"draining,omitempty" doc:"It closes its sessions and is about to stop"`
 	Self        bool   `json:"self" doc:"The gateway that answered"`
+	Warning     string `json:"warning,omitempty" doc:"Set for the voters of a zone whose loss would cost the quorum"`
 	Version     uint64 `json:"version"`
 }
 

@@ -10,8 +10,9 @@ import (
 
 // standbyFlags name the cluster that takes the devices while no node of this one answers.
 type standbyFlags struct {
-	cluster     string
-	after, back time.Duration
+	cluster       string
+	after, back   time.Duration
+	withoutQuorum bool
 }
 
 func (k *standbyFlags) add(c *cobra.Command) {
@@ -19,6 +20,8 @@ func (k *standbyFlags) add(c *cobra.Command) {
 	f.StringVar(&k.cluster, "standby", "", "`NAME` of the cluster that takes the devices while no node of this one answers; none ends that")
 	f.DurationVar(&k.after, "standby-after", 5*time.Minute, "how long no node may have answered before the standby is used")
 	f.DurationVar(&k.back, "standby-return", 5*time.Minute, "how long the cluster must have answered again before its devices return")
+	f.BoolVar(&k.withoutQuorum, "standby-without-quorum", false,
+		"gateways without a leader switch by themselves; in a partition, both clusters may then serve devices")
 }
 
 // layOver writes the flags that were given into a spec.
@@ -27,7 +30,14 @@ func (k *standbyFlags) layOver(spec *client.ClusterSpec, changed func(string) bo
 		spec.Standby = k.cluster
 		if k.cluster == "none" || k.cluster == "" {
 			spec.Standby, spec.StandbyAfterSeconds, spec.StandbyReturnSeconds = "", 0, 0
+			spec.StandbyWithoutQuorum = false
 		}
+	}
+	if changed("standby-without-quorum") {
+		if k.withoutQuorum && spec.Standby == "" {
+			return usageError("--standby-without-quorum needs --standby")
+		}
+		spec.StandbyWithoutQuorum = k.withoutQuorum
 	}
 	for _, t := range []struct {
 		flag  string
@@ -51,6 +61,9 @@ func standbyFields(c client.Cluster) (fields []field) {
 		return nil
 	}
 	text := c.Spec.Standby
+	if c.Spec.StandbyWithoutQuorum {
+		text += ", also without a quorum"
+	}
 	if c.OnStandby {
 		text += ", in use: no node of this cluster answered"
 	}

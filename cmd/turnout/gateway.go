@@ -25,6 +25,9 @@ func (a *app) gatewayList() *cobra.Command {
 			return err
 		}
 		slices.SortStableFunc(gateways, func(x, y client.Gateway) int { return strings.Compare(x.Name, y.Name) })
+		if i := slices.IndexFunc(gateways, func(g client.Gateway) bool { return g.Warning != "" }); i >= 0 {
+			fmt.Fprintf(a.stderr, "turnout: gateway list: warning: %s\n", cell(gateways[i].Warning))
+		}
 		gateways = firstOf(a, "gateway list", "gateways", limit, gateways)
 		counts := a.countSessions(ctx, cl, "gateway list")
 		list := make([]countedGateway, len(gateways))

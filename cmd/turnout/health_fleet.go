@@ -53,6 +53,9 @@ func describeFleet(h client.FleetHealth, maxNodes int) []field {
 	if more := nodes - maxNodes; more > 0 {
 		fields = append(fields, field{"node problems", fmt.Sprintf("%d more; turnout health --fleet lists them", more)})
 	}
+	for _, text := range h.Warnings {
+		fields = append(fields, field{"warning", text})
+	}
 	return fields
 }
 

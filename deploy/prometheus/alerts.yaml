@@ -463,6 +463,13 @@ groups:
           summary: "A broker cluster does not answer, and its standby has the devices"
           description: "They have new sessions there. GET /v1/status of {{ $labels.instance }} names the cluster."
           runbook: docs/alerts.md#turnoutstandby
+      - alert: TurnoutStandbyWithoutQuorum
+        expr: turnout_alarm{alarm="standby_without_quorum"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Gateway {{ $labels.instance }} has switched a standby without a quorum"
+          description: "A site is lost or cut off. Gateways that this one does not reach may use the other cluster."
+          runbook: docs/alerts.md#turnoutstandbywithoutquorum
       - alert: TurnoutSubscriptionSets
         expr: turnout_alarm{alarm="subscription_sets"} == 1
         labels: {severity: warning}

@@ -46,7 +46,7 @@ func (f *Fleet) JudgeFleet(ctx context.Context) client.FleetHealth {
 	failures := mergeFailures(topo, answers)
 	told := slices.ContainsFunc(out.Problems, func(p client.HealthProblem) bool { return p.Alarm == peer.AlarmStandby })
 	for _, c := range topo.Clusters {
-		if c.OnStandby && !told {
+		if c.OnStandby && !told && !topo.IsSwitchedLocally(c.ID) {
 			out.Problems = append(out.Problems, client.HealthProblem{
 				Kind: "standby", Cluster: string(c.Name), Text: "its devices use the standby " + string(c.Spec.Standby),
 			})

@@ -46,6 +46,7 @@ const (
 	AlarmWebhook      = "webhook"                // events were dropped, or the receiver does not take them
 	AlarmMove         = "move"                   // a move of devices has stopped itself
 	AlarmStandby      = "standby"                // the standby of a cluster has its devices; only the leader says so
+	AlarmLocalStandby = "standby_without_quorum" // this gateway has switched a standby by itself
 	AlarmRegistry     = "registry"               // the registry of the policy ask does not say where devices belong
 
 	AlarmApplicationLeg   = "application_leg"   // an application on this gateway misses a cluster or a node

@@ -31,6 +31,7 @@ var remedies = map[string]string{
 	AlarmPorts:        "Widen net.ipv4.ip_local_port_range, add source_addresses, or add a gateway.",
 	AlarmWebhook:      "Repair the receiver of the webhook; events that still wait are sent within 15 s.",
 	AlarmMove:         "Repair what keeps the devices from arriving, then resume the move or revert it.",
+	AlarmLocalStandby: "Bring back most voters, or the network to them. Until then, other gateways may use the other cluster.",
 	AlarmStandby:      "Repair the brokers of the cluster, or the network to them; the devices return by themselves.",
 
 	AlarmApplicationLeg:   "Repair the broker or the application's rights there; turnout application show has the cause.",

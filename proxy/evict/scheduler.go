@@ -124,6 +124,10 @@ func (s *Scheduler) Wake() {
 // not know may have missed it. A device at a standby stays there until that is switched.
 func (s *Scheduler) Added(added *session.Session) {
 	away := added.Away() == session.Fallback || added.Away() == session.Declined
+	if added.Away() == session.AtStandby { // a switch without a quorum changes no index
+		own := s.Tables.Topology().ClusterByID(added.StandbyOf())
+		away = own != nil && !own.OnStandby
+	}
 	if added.Key != "" && (away || added.Index < s.Tables.CloseOrders()) || added.Index < s.nodes.changed.Load() {
 		s.needsScan.Store(true)
 		s.Wake()

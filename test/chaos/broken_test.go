@@ -96,6 +96,11 @@ var mistakes = []mistake{
 		[]schedule.Kind{schedule.KillOne}, []string{"devices are back", "no device is kept out"},
 	},
 	{
+		"a standby needs a quorum", harness.Mistake{Dir: "node/internal/standby", Receiver: "Local", Function: "reachesCluster", Body: `
+	return false`},
+		[]schedule.Kind{schedule.SiteLost}, []string{"devices of a lost cluster"},
+	},
+	{
 		"nobody returns from a standby", harness.Mistake{Dir: "proxy/route", Receiver: "View", Function: "BackFrom", Body: `
 	return nil`},
 		[]schedule.Kind{schedule.ClusterLost}, []string{"devices of a lost cluster"},

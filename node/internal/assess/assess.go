@@ -18,6 +18,8 @@ type Options struct {
 	FindConnected func(context.Context, []fsm.DeviceKey) []bool
 	// IsRunning is false for a gateway that is known to have stopped.
 	IsRunning func(fsm.GatewayID) bool
+	// FindQuorumZone returns the zone whose loss would cost the quorum, with the names of its voters. It may be nil.
+	FindQuorumZone func() (zone string, voters []string)
 	// TryChannel logs in at a node as its cluster's channel. An error means that nothing was found out.
 	TryChannel func(context.Context, *fsm.Cluster, fsm.Node) (problems []string, err error)
 	// LacksMQTT5 reports whether a node of the cluster has answered, and did not take a CONNECT of MQTT 5.

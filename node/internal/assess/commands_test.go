@@ -222,6 +222,9 @@ func TestFindingsAboutSessions(t *testing.T) {
 		{"a standby without carrying", func(w *world) fsm.Command {
 			return w.putCluster("west", func(s *fsm.ClusterSpec) { s.Standby, s.CarrySessions = "east", false })
 		}, "", "sessions_left 4"},
+		{"a standby without a quorum", func(w *world) fsm.Command {
+			return w.putCluster("west", func(s *fsm.ClusterSpec) { s.Standby, s.StandbyWithoutQuorum = "east", true })
+		}, "", "standby_split 1 west"},
 		{"another identity", func(*world) fsm.Command {
 			return &fsm.PutSettings{Identity: new("{username}"), Force: true}
 		}, "", "destination_unknown 4"},

@@ -46,6 +46,8 @@ var (
 	applicationAwaited   = kind{"application_awaited", client.SeverityWarning}
 	applicationOrder     = kind{"application_order", client.SeverityWarning}
 	applicationReach     = kind{"application_reach", client.SeverityLoss}
+	standbySplit         = kind{"standby_split", client.SeverityWarning}
+	standbyQuorum        = kind{"standby_needs_quorum", client.SeverityWarning}
 	gatewaysSilent       = kind{"gateways_silent", client.SeverityUnknown}
 )
 

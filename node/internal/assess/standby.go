@@ -19,6 +19,7 @@ func (t *Tally) listNewStandbys() (list []*fsm.Cluster) {
 // reportStandbys says what a switch to a new standby would cost, because nobody is asked when it happens. It adds
 // the brokers whose channels the switch would need.
 func (t *Tally) reportStandbys(channels map[fsm.ClusterID]fsm.Place) {
+	t.reportStandbyQuorums()
 	for _, c := range t.listNewStandbys() {
 		if !c.Spec.CarrySessions {
 			t.report.add(ofDevices(sessionsLeft, fmt.Sprintf("will lose any subscriptions, queued messages and retained messages "+
@@ -51,5 +52,30 @@ func (t *Tally) addStandbyUser(h *fsm.Holding) {
 	n.devices.add(string(h.Key))
 	if !h.Session.Clean && !t.before.topo.HasAllFilters(h) {
 		n.unknownSubscriptions.add(string(h.Key))
+	}
+}
+
+// reportStandbyQuorums names the risk of either choice: a failover that needs a quorum, or one that a partition can cause.
+func (t *Tally) reportStandbyQuorums() {
+	for _, c := range t.after.topo.Clusters {
+		old := t.before.topo.ClusterByID(c.ID)
+		switch {
+		case c.Spec.Standby == "":
+		case old != nil && old.Spec.Standby == c.Spec.Standby && old.Spec.StandbyWithoutQuorum == c.Spec.StandbyWithoutQuorum:
+		case c.Spec.StandbyWithoutQuorum:
+			t.report.add(wording{
+				kind: standbySplit, before: "a network partition can split the devices of", noun: "cluster",
+				after: fmt.Sprintf("between its brokers and the standby %s. Messages do not cross the split, and "+
+					"acknowledged ones can be lost at the standby", c.Spec.Standby),
+				remedy: "with gateways in three zones, a failover needs no --standby-without-quorum",
+			}, groupOf(string(c.Name)))
+		case t.assessor.o.FindQuorumZone != nil:
+			zone, voters := t.assessor.o.FindQuorumZone()
+			t.report.add(wording{
+				kind: standbyQuorum, before: fmt.Sprintf("zone %q holds", zone), noun: "gateway",
+				after:  fmt.Sprintf("that the quorum needs. If it is lost, no device of %s reaches the standby", c.Name),
+				remedy: "spread the gateways over three zones, or add --standby-without-quorum",
+			}, group{len(voters), voters})
+		}
 	}
 }

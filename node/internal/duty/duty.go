@@ -1,6 +1,6 @@
 // Package duty holds periodic work that only the Raft leader does: [Expiry] removes the bindings of devices that stay
-// away, [Standby] switches a silent cluster to its standby, [Sets] watches the table of subscription sets, and
-// [Backups] writes scheduled backups. The command line uses the same functions to write and verify backup files.
+// away, [Sets] watches the table of subscription sets, and [Backups] writes scheduled backups.
+// The command line uses the same functions to write and verify backup files.
 //
 // Each Lead method runs until its context ends, which happens when the gateway loses leadership. It then clears its
 // alarm, because the next leader judges for itself.

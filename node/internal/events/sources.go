@@ -101,7 +101,7 @@ func (h *Hub) watchTables(ctx context.Context) {
 		if next.Index < topo.Index { // a backup was restored
 			h.tableEvents.begin(next)
 		} else {
-			h.tableEvents.add(next, compareTopologies(topo, next), time.Now())
+			h.tableEvents.add(next, compareTopologies(topo.Replicated(), next.Replicated()), time.Now())
 		}
 		topo = next
 	}

@@ -77,6 +77,9 @@ func Choose(topo *fsm.Topology, f *Facts, p Policy) (d Destination, err error) {
 	if d = p.followConnections(topo, f); len(d.Places) == 0 {
 		d.Places, err = p.findAbsent(topo, f, d.Presence)
 	}
+	if d.Presence == Here && f.Home.Cluster != nil && topo.IsSwitchedLocally(f.Home.Cluster.ID) {
+		return d, err // without a quorum, the tables cannot learn that the session has left the lost cluster
+	}
 	cluster, node := topo.ResolvePlace(f.Carried)
 	shared := func(at fsm.Place) bool { return topo.SharesSessions(f.Carried, at) }
 	if cluster == nil || slices.ContainsFunc(d.Places, shared) {

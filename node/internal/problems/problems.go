@@ -29,6 +29,7 @@ var (
 		peer.AlarmClusterDown:        namedCluster,
 		peer.AlarmClusterRefusing:    namedCluster,
 		peer.AlarmSessionsLost:       namedCluster,
+		peer.AlarmLocalStandby:       namedCluster,
 		peer.AlarmStandby:            namedCluster,
 		peer.AlarmApplicationLeg:     regexp.MustCompile(`^application ` + quoted + ` misses (\S+): `),
 		peer.AlarmApplicationRefused: silentBroker,

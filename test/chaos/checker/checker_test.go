@@ -249,6 +249,9 @@ func TestBrokenHistories(t *testing.T) {
 		"nobody comes to the standby": {guests, func(s *story) {
 			s.drop(func(e history.Event) bool { return e.Device == "g" })
 		}},
+		"the standby waits for the quorum": {guests, func(s *story) {
+			s.fault(160_000, 170_500, 170_800, 3, "gw-1", false, history.Peers)
+		}},
 		"device stays at the standby": {guests, func(s *story) {
 			s.change(is(history.Lost, "g", 11), func(e *history.Event) { e.Kind, e.At = history.Left, at(195_000) })
 			s.drop(is(history.Attempt, "g", 12))

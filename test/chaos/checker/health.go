@@ -141,7 +141,7 @@ func (t *truth) countSessions(cluster string, during window) (n int) {
 func (t *truth) hasCause(row history.Row, during window) bool {
 	cutOff := t.troubled(row.Gateway, history.Reach, during.from, during.to)
 	switch row.Name {
-	case "standby":
+	case "standby", "standby_without_quorum":
 		return slices.ContainsFunc(t.lost(), func(s *span) bool {
 			return namesCluster(row, s.cluster) && during.touches(window{s.from, s.mended})
 		})

@@ -42,7 +42,7 @@ func spansOf(events []history.Event) []*span {
 			})
 		case history.Standby:
 			for _, s := range all {
-				if s.number == e.Fault {
+				if s.number == e.Fault && slices.Contains(s.effects, history.Node) {
 					s.cluster, s.standby, s.served = e.Cluster, e.Name, e.At
 				}
 			}

@@ -53,7 +53,7 @@ func (w *world) standbys() *Verdict {
 	v := &Verdict{Invariant: "devices of a lost cluster go to its standby and return"}
 	var longest time.Duration
 	for _, fault := range w.lost() {
-		guests := 0
+		guests, due := 0, w.findQuorumReturn(fault)
 		for device, all := range w.reached {
 			came, last := false, "" // from the cluster that was lost; the cluster before
 			for _, s := range all {
@@ -64,7 +64,9 @@ func (w *world) standbys() *Verdict {
 				if last = s.cluster; !came {
 					continue
 				}
-				guests++
+				if s.began < due {
+					guests++
+				}
 				v.Checked++
 				end := w.ended(s)
 				if len(w.writes[device]) > 0 || end <= fault.mended { // an operator may have moved it there
@@ -82,6 +84,17 @@ func (w *world) standbys() *Verdict {
 	}
 	v.Note = fmt.Sprintf("longest stay after the cluster was back %s", seconds(longest))
 	return v
+}
+
+// findQuorumReturn returns when the gateways that were lost with a cluster were started again, forever if none were.
+// Devices that reach the standby only later prove nothing about the time without a quorum.
+func (w *world) findQuorumReturn(fault *span) int64 {
+	for _, s := range w.spans {
+		if s.number == fault.number && !s.quorum {
+			return s.mended
+		}
+	}
+	return forever
 }
 
 // ended returns when a device knew that a session was over.

@@ -29,7 +29,7 @@ type Nemesis struct {
 
 	begin time.Time
 	// brokers keeps faults of brokers out of the time between a backup and its restore, which would undo their writes.
-	// It also keeps them out of the time without devices, in which they would prove nothing.
+	// It also keeps them out of the time without devices, in which they would prove nothing, and out of the loss of a site.
 	brokers sync.Mutex
 }
 
@@ -64,6 +64,7 @@ var plays = map[schedule.Kind]func(fault, context.Context) error{
 	schedule.NewAddress:     fault.changeAddress,
 	schedule.RestartAll:     fault.restartAll,
 	schedule.Restore:        fault.restoreBackup,
+	schedule.SiteLost:       fault.loseSite,
 
 	schedule.UpgradeAll:        fault.upgradeAll,
 	schedule.UpgradeSplit:      fault.upgradeSplit,
@@ -179,7 +180,7 @@ func (n *Nemesis) play(ctx context.Context, f schedule.Fault) error {
 	if err := hold(ctx, time.Until(n.begin.Add(f.At))); err != nil {
 		return err
 	}
-	if f.Lane == schedule.Brokers || f.Kind == schedule.Restore || f.Kind == schedule.DevicesGone {
+	if f.Lane == schedule.Brokers || f.Kind == schedule.Restore || f.Kind == schedule.DevicesGone || f.Kind == schedule.SiteLost {
 		n.brokers.Lock()
 		defer n.brokers.Unlock()
 	}

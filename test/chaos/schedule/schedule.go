@@ -41,6 +41,7 @@ const (
 	NewAddress     Kind = "new-address"     // one is killed and returns at another address
 	RestartAll     Kind = "restart-all"     // SIGTERM to all, and start
 	Restore        Kind = "restore"         // a backup undoes a mistake while one gateway is cut off
+	SiteLost       Kind = "site-lost"       // most voters are killed together with the cluster that has a standby
 
 	UpgradeAll        Kind = "upgrade-all"         // all hand their sessions to a new process in turn, during moves
 	UpgradeSplit      Kind = "upgrade-split"       // one is upgraded on each side of a partition
@@ -88,7 +89,7 @@ var lanes = map[Lane][]Kind{
 	Gateways: {
 		KillOne, KillLeader, KillAll, PauseOne, PauseLeader, Disconnect, SplitHalves, LeaderDeaf, LeaderMute, Lossy, SlowLink, Latency, FullDisk, SlowSync,
 		HungSync, Wipe, RollingRestart, ScaleToSeven, ReplaceOne, LongSplit, NewAddress, RestartAll, Restore,
-		UpgradeAll, UpgradeSplit, KillSuccessor, KillSuccessorLate,
+		UpgradeAll, UpgradeSplit, KillSuccessor, KillSuccessorLate, SiteLost,
 	},
 	Brokers: {
 		NodeKilled, NodeStopped, NodePaused, NodeAdded, NodeRemoved, NodeDraining, ManagerGone, ClusterAdded, ClusterLost,
@@ -103,12 +104,12 @@ var once = map[Kind]bool{ClusterAdded: true}
 // early are kinds that take long, with the time before which another kind has their turn, so that short runs stay short.
 var early = map[Kind]time.Duration{
 	ClusterLost: 40 * time.Second, ClusterDown: 40 * time.Second, ClusterRefusing: 40 * time.Second,
-	DevicesGone: 40 * time.Second,
+	DevicesGone: 40 * time.Second, SiteLost: 40 * time.Second,
 }
 
 // fixedHolds are for kinds that must outlast a timer of the gateways. An alarm is due after 30 s.
 var fixedHolds = map[Kind]time.Duration{
-	LongSplit: 20 * time.Second, ReceiverDown: 15 * time.Second,
+	LongSplit: 20 * time.Second, ReceiverDown: 15 * time.Second, SiteLost: 10 * time.Second,
 	ClusterDown: 34 * time.Second, ClusterRefusing: 34 * time.Second, DevicesGone: 34 * time.Second,
 }
 

@@ -118,6 +118,7 @@ func (c *Cluster) announce(ctx context.Context) error {
 	}
 	if c.Standby != "" {
 		spec.Standby, spec.StandbyAfterSeconds, spec.StandbyReturnSeconds = c.Standby, standbySeconds, standbySeconds
+		spec.StandbyWithoutQuorum = true
 	}
 	return c.stand.retry(ctx, "add cluster "+c.Name, func(api *client.Client) error {
 		_, err := api.PutCluster(ctx, c.Name, spec, client.WriteOptions{})
@@ -222,6 +223,17 @@ func (c *Cluster) WaitStandby(ctx context.Context, used bool) error {
 	return c.stand.retry(ctx, fmt.Sprintf("the standby of %s to be used: %v", c.Name, used), func(api *client.Client) error {
 		at, err := api.Cluster(ctx, c.Name)
 		if err == nil && at.OnStandby != used {
+			err = errors.New("not yet")
+		}
+		return err
+	})
+}
+
+// WaitStandbyAt waits until one gateway says that the devices of the cluster go to its standby.
+func (c *Cluster) WaitStandbyAt(ctx context.Context, g *Gateway) error {
+	return until(ctx, g.Name+" to use the standby of "+c.Name, settleTimeout, func() error {
+		at, err := g.Client.Cluster(ctx, c.Name)
+		if err == nil && !at.OnStandby {
 			err = errors.New("not yet")
 		}
 		return err

@@ -56,6 +56,7 @@ export async function open(page, { cluster: name }) {
       ['Sessions', s.carry_sessions ? 'follow devices that leave' : null],
       ['Device subscriptions', (s.device_subscriptions || []).join(', ')],
       ['Connects', s.connects_per_second ? `at most ${number(s.connects_per_second)} a second` : null], ['Weight', number(s.weight ?? 1)], ['Standby', s.standby && h('a', { href: at`/clusters/${s.standby}` }, s.standby)],
+      ['Without a quorum', s.standby_without_quorum ? 'gateways switch to the standby by themselves' : null],
     ]))
   }
 

@@ -32,6 +32,7 @@ export function askCluster(old, others, done) {
       ...old ? Object.fromEntries(numbers.map(({ name }) => [name, v[name] === '' ? undefined : v[name]])) : {},
       sharing: v.sharing || undefined,
       ...old ? { standby: v.standby || undefined, carry_sessions: v.carry_sessions,
+        standby_without_quorum: Boolean(v.standby && v.standby_without_quorum),
         device_subscriptions: v.device_subscriptions.split('\n').map(l => l.trim()).filter(Boolean) } : {},
     }
   }
@@ -77,6 +78,8 @@ export function askCluster(old, others, done) {
         hint: 'Applies to new connections. After the handshake they use Turnout’s TLS record layer instead of Go’s' },
       ...old ? numbers.map(n => ({ ...n, type: 'number', value: was[n.name] })) : [],
       old ? { name: 'standby', label: 'Standby, if no node answers', type: 'select', options: [{ value: '', label: 'none' }, ...others.filter(n => n !== old.name)], value: was.standby || '' } : null,
+      old ? { name: 'standby_without_quorum', label: 'Switch also without a quorum', type: 'checkbox', when: v => Boolean(v.standby),
+        value: Boolean(was.standby_without_quorum), hint: 'In a partition, both clusters may then serve devices' } : null,
       old ? { name: 'carry_sessions', label: 'Sessions follow devices that leave', type: 'checkbox',
         value: Boolean(was.carry_sessions), hint: 'Subscriptions, queued messages and retained messages' } : null,
       old ? { name: 'device_subscriptions', label: 'Subscriptions of devices, if no gateway has seen them', type: 'textarea', rows: 3,

@@ -32,7 +32,8 @@ export async function open(page) {
     const through = Object.fromEntries(counts.gateways.map(g => [g.id, g.sessions]))
     const lag = Object.fromEntries(series.items.filter(s => s.name === 'lag').map(s => [s.gateway, s.values.findLast(v => v !== null)]))
     const names = Object.fromEntries(gateways.items.map(g => [g.id, g.name]))
-    replace(list, table('Gateways', [
+    const warning = gateways.items.find(g => g.warning)?.warning
+    replace(list, warning ? h('p', status('warn', warning)) : null, table('Gateways', [
       { name: 'Gateway', cell: g => [h('b', g.name), g.self ? h('span', { class: 'muted' }, ' this one') : null] },
       { name: 'State', cell: g => status(...gatewayState(g)) },
       { name: 'Role', cell: g => (g.leader ? 'leader' : { voter: 'voter', nonvoter: 'no vote' }[g.role] || 'not a member') + (g.zone ? `, zone ${g.zone}` : '') },

@@ -1,4 +1,4 @@
-package duty
+package standby
 
 import (
 	"testing"
