@@ -130,8 +130,8 @@ test-integration: integration-programs ## real gateways, brokers, load balancers
 AT_ONCE = 4
 test/console.suite: AT_ONCE = 2
 test/integration/upgrading.suite: AT_ONCE = 8
-# These two need the machine's network, for the ports of containers and to download modules.
-test/deploy.suite test/chaos/stand.suite: APART =
+# These need the machine's network, for the ports of containers and to download modules.
+test/deploy.suite test/chaos/stand.suite test/integration/capped.suite: APART =
 
 # It runs only the tagged tests, because `make test` runs the others. Tests that call make must not inherit its flags.
 %.suite:

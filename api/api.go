@@ -18,6 +18,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/internal/memory"
 	"github.com/turnout-mqtt/turnout/proxy/listen"
 )
 
@@ -36,6 +37,8 @@ type Options struct {
 	Snapshots Snapshots
 	// DataDir holds device lists while they are imported. Empty means the temporary directory.
 	DataDir string
+	// Memory bounds what request bodies and device lists hold together. nil: no bound.
+	Memory *memory.Budget
 	// NodeFailures may be nil: then no failures are shown.
 	NodeFailures NodeFailures
 	// Connections may be nil: then nothing is remembered of devices.
@@ -134,6 +137,7 @@ const maxBatches = 32
 
 // New checks the configuration, reads tokens and certificate and builds the routes. It does not listen.
 func New(o Options) (*API, error) {
+	o.Memory = o.Memory.OrUnlimited()
 	if err := o.Config.Validate(); err != nil {
 		return nil, err
 	}

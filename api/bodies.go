@@ -26,6 +26,7 @@ type bodyBudget struct{ used atomic.Int64 }
 type countedBody struct {
 	io.Reader
 	budget *bodyBudget
+	memory *uploadMemory
 	limit  int64 // of the budget
 	read   int64
 	taken  int64
@@ -37,7 +38,7 @@ func (b *countedBody) Read(p []byte) (int, error) {
 	b.read += int64(n)
 	if more := b.read - freeBody - b.taken; more > 0 {
 		b.taken += more
-		if b.budget.used.Add(more) > b.limit {
+		if b.budget.used.Add(more) > b.limit || !b.memory.reserve(bodyFactor*more) {
 			return n, errBodies
 		}
 	}
@@ -48,6 +49,7 @@ func (b *countedBody) Read(p []byte) (int, error) {
 func (b *countedBody) release() {
 	b.budget.used.Add(-b.taken)
 	b.taken = 0
+	b.memory.release()
 }
 
 func tooManyBodies() *problem {

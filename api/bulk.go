@@ -3,6 +3,7 @@ package api
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -114,6 +115,7 @@ type importer struct {
 	api    *API
 	writer http.ResponseWriter
 	result client.ImportResult
+	memory *uploadMemory
 
 	csv          *devicelist.Options // nil for NDJSON
 	dry          bool                // count what would change, and write nothing
@@ -152,6 +154,8 @@ func (im *importer) importBody(ctx context.Context, body io.Reader) *problem {
 		return p
 	}
 	defer stored.close()
+	im.memory = im.api.openUpload()
+	defer im.memory.release()
 	// Another gateway may have acknowledged a new cluster a moment ago.
 	if im.api.catchUp(ctx) != nil {
 		return newProblem(http.StatusServiceUnavailable, client.CodeNoLeader,
@@ -160,7 +164,7 @@ func (im *importer) importBody(ctx context.Context, body io.Reader) *problem {
 	lines := func(visit lineVisitor) *problem { return im.scanLines(stored.newReader(), visit) }
 	if im.csv != nil {
 		if lines, p = im.openCSV(stored.newReader()); p != nil {
-			return p
+			return cmp.Or(im.memory.refusal, p)
 		}
 	}
 	if p := im.checkList(ctx, lines); p != nil || im.dry {

@@ -88,12 +88,16 @@ func (im *importer) checkLines(lines lineSource, repeated func(string) bool) (*l
 	c := &listCheck{tables: im.api.tables, remove: im.remove, repeated: repeated, draft: im.api.tables.NewDraft()}
 	c.warnings, c.assessed = im.api.newListWarnings(), im.api.beginList(im.dry)
 	return c, lines(func(line int, text []byte) *problem {
+		drafted := c.draft.Len()
 		change, p := parseLine(text)
 		if p == nil {
 			p = c.countChange(line, &change)
 		}
 		if p != nil {
 			c.rejectLine(line, p)
+		}
+		if !im.memory.reserve(int64(checkedLineBytes + (c.draft.Len()-drafted)*(repeatedKeyBytes+2*len(change.Key)))) {
+			return im.memory.refusal
 		}
 		if c.draft.Len() > maxRepeatedKeys {
 			return unprocessable("body", fmt.Sprintf("repeats more than %d keys; send it in parts", maxRepeatedKeys))

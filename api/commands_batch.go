@@ -85,6 +85,11 @@ func (a *API) serveCommandBatch(w http.ResponseWriter, r *http.Request, dryRun b
 		return p
 	}
 	defer body.close()
+	held := a.openUpload()
+	defer held.release()
+	if !held.reserve(min(bodyFactor*body.size, 2*batchWindowBytes)) {
+		return held.refusal
+	}
 	b := &commandBatch{api: a, body: body, dryRun: dryRun, id: newID()}
 	if p := b.checkRequest(r.Context()); p != nil {
 		return p

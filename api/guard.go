@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"io"
 	"mime"
@@ -229,6 +230,7 @@ func (a *API) strictBody(t reflect.Type, limit int64) func(huma.Context, func(hu
 		if limit > maxBodies { // a fleet file, which must not keep other requests out
 			body.budget, body.limit = &a.largeBodies, limit
 		}
+		body.memory = a.openUpload()
 		defer body.release()
 		b, p := readBody(w, r, body, limit)
 		if p == nil && len(bytes.TrimSpace(b)) == 0 {
@@ -267,7 +269,7 @@ func readBody(w http.ResponseWriter, r *http.Request, body *countedBody, limit i
 	if errors.Is(err, errBodies) {
 		body.release()
 		drain(w, r.Body)
-		return nil, tooManyBodies()
+		return nil, cmp.Or(body.memory.refusal, tooManyBodies())
 	}
 	if err != nil {
 		return nil, readProblem(err, "body", limit)

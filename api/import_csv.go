@@ -20,7 +20,7 @@ const (
 func (im *importer) openCSV(file io.ReadSeeker) (lineSource, *problem) {
 	options := *im.csv
 	options.Identity = func() string { return im.api.tables.Topology().Settings.Identity }
-	options.MaxWorkbookBytes = maxWorkbook
+	options.MaxWorkbookBytes, options.Reserve = maxWorkbook, im.memory.reserve
 	options.Clusters = []string{}
 	for _, c := range im.api.tables.Topology().Clusters {
 		options.Clusters = append(options.Clusters, string(c.Name))

@@ -42,7 +42,9 @@ func (a *API) startListedMove(ctx context.Context, in *listedMoveInput) (*answer
 	default:
 		return nil, newProblem(http.StatusServiceUnavailable, client.CodeOverloaded, "too many lists at once; nothing was moved").with("Retry-After", "5")
 	}
-	spec, p := readMove(in.writer, in.request.Body)
+	held := a.openUpload()
+	defer held.release()
+	spec, p := readMove(in.writer, in.request.Body, held)
 	if p != nil {
 		drain(in.writer, in.request.Body)
 		return nil, p
@@ -56,7 +58,7 @@ func (a *API) startListedMove(ctx context.Context, in *listedMoveInput) (*answer
 }
 
 // readMove reads a move and the keys of its devices.
-func readMove(w http.ResponseWriter, body io.Reader) (spec client.MoveSpec, p *problem) {
+func readMove(w http.ResponseWriter, body io.Reader, held *uploadMemory) (spec client.MoveSpec, p *problem) {
 	in := bufio.NewReaderSize(body, maxLine)
 	for line := 1; ; line++ {
 		if line%maxBatchLines == 1 {
@@ -79,6 +81,9 @@ func readMove(w http.ResponseWriter, body io.Reader) (spec client.MoveSpec, p *p
 			d, p := parseLine(text)
 			if p != nil {
 				return spec, atLine(p, line)
+			}
+			if !held.reserve(int64(movedKeyBytes + len(d.Key))) {
+				return spec, held.refusal
 			}
 			if len(spec.Keys) == fsm.MaxMoveKeys {
 				return spec, unprocessable("body", fmt.Sprintf("has more than %d devices; select them by cluster, prefix or pattern, or move them in several parts", fsm.MaxMoveKeys))

@@ -19,6 +19,7 @@ func (n *Node) newApplicationServer(o Options) (*application.Server, error) {
 		Detached: n.peer.Detached, NoteRetained: n.ledger.NoteRetained, IsDeserted: n.applications.IsDeserted,
 		Logger:     o.Logger.With("part", "applications"),
 		Traces:     n.gateway.Traces(),
+		Memory:     n.memory,
 		Registerer: o.Registerer,
 	})
 }

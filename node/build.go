@@ -51,7 +51,7 @@ func New(c Config, o Options) (*Node, error) {
 	// Each step uses the parts of the steps before it, and adds the calls that its own parts answer to mux.
 	mux := rpc.Mux{}
 	for _, build := range []func(Options, rpc.Mux) error{
-		n.buildPeer, n.buildDuties, n.buildUpstream, n.buildLedger, n.buildWebhook, n.buildProxy, n.buildFleet,
+		n.buildMemory, n.buildPeer, n.buildDuties, n.buildUpstream, n.buildLedger, n.buildWebhook, n.buildProxy, n.buildFleet,
 		n.buildCommands, n.buildApplications, n.buildHistory, n.buildTransit, n.buildAPI,
 	} {
 		if err := build(o, mux); err != nil {
@@ -141,7 +141,7 @@ func (n *Node) buildWebhook(o Options, _ rpc.Mux) (err error) {
 func (n *Node) buildProxy(o Options, _ rpc.Mux) (err error) {
 	n.gateway, err = proxy.New(n.config.Config, proxy.Options{
 		Tables: n.tables, Proposer: n.peer, MayPlace: n.peer.MayPlace, CaughtUp: n.peer.CaughtUp, Detached: n.peer.Detached,
-		Registry: n.registry, Ledger: n.ledger, SpareProcessor: o.Alone,
+		Registry: n.registry, Ledger: n.ledger, SpareProcessor: o.Alone, Memory: n.memory,
 		Listen: o.Listen, Logger: n.partLogger("proxy"), Registerer: o.Registerer,
 		Notes: func(batch []connlog.Entry, lost int) {
 			n.fleet.Events().NoteConnections(batch, lost)
@@ -188,7 +188,7 @@ func (n *Node) buildCommands(_ Options, mux rpc.Mux) error {
 
 func (n *Node) buildAPI(o Options, mux rpc.Mux) (err error) {
 	n.api, err = api.New(api.Options{
-		Config: n.config.API, DataDir: n.config.DataDir, Listen: n.upgrader.apiGate.Wrap(o.Listen), Ready: n.ready,
+		Config: n.config.API, DataDir: n.config.DataDir, Listen: n.upgrader.apiGate.Wrap(o.Listen), Ready: n.ready, Memory: n.memory,
 		Logger: n.partLogger("api"), Audit: n.partLogger("audit"), Registerer: o.Registerer, Gatherer: o.Gatherer,
 
 		Tables: n.tables, Proposer: n.peer, Freshness: n.peer, Remover: n.peer, Snapshots: snapshots{n.peer, n.assessor}, Inviter: n.invites,

@@ -17,6 +17,7 @@ import (
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/yamlfile"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/internal/memory"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/registry"
 	"github.com/turnout-mqtt/turnout/node/upgrade"
@@ -43,6 +44,9 @@ type Config struct {
 	Webhook      webhook.Config  `yaml:"webhook"`
 	Registry     registry.Config `yaml:"registry"`
 	Log          LogConfig       `yaml:"log"`
+
+	// MemoryBudgetBytes bounds the memory that clients can make the gateway hold. 0: half of the memory limit.
+	MemoryBudgetBytes int `yaml:"memory_budget_bytes"`
 
 	origins   []origin // filled by Load
 	emptyPath bool     // the name of the file was given, but empty
@@ -194,6 +198,8 @@ func (c *Config) Validate() error {
 	}
 	wrong(c.Name == "" || len(c.Name) > fsm.MaxNameBytes, "name: must be 1 to %d bytes", fsm.MaxNameBytes)
 	wrong(len(c.Zone) > fsm.MaxNameBytes, "zone: must be at most %d bytes", fsm.MaxNameBytes)
+	wrong(c.MemoryBudgetBytes != 0 && c.MemoryBudgetBytes < memory.MinBudget,
+		"memory_budget_bytes: must be 0, or at least %d", memory.MinBudget)
 	wrong(c.DataDir == "", "data_dir: must name a directory")
 	errs = append(errs, c.Config.Validate(), c.API.Validate(), c.Peer.Validate(), c.Peer.TLS.CheckName(c.Name), c.Upstream.Validate(), c.Backup.Validate(), c.Webhook.Validate(), c.Registry.Validate())
 	wrong(c.Webhook.URL != "" && !c.Takeover, "webhook.url: needs takeover: true, or gateways would not know which devices have moved")

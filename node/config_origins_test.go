@@ -16,7 +16,8 @@ func TestEveryKeyIsClassified(t *testing.T) {
 		peer.address peer.advertise peer.tls.shared_certificate peer.gossip_address peer.gossip_advertise peer.insecure
 		bootstrap.unknown.cluster shutdown.delay shutdown.close_rate shutdown.timeout shutdown.server_reference
 		upgrade.timeout upgrade.keep_pid backup.every backup.keep webhook.batch_size webhook.batch_interval webhook.buffer
-		webhook.offline_after webhook.standard registry.max_requests registry.standard log.level log.format`)
+		webhook.offline_after webhook.standard registry.max_requests registry.standard log.level log.format
+		memory_budget_bytes`)
 	var walk func(key string, ty reflect.Type)
 	walk = func(key string, ty reflect.Type) {
 		switch ty.Kind() {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/internal/memory"
 	"github.com/turnout-mqtt/turnout/node/applications"
 	"github.com/turnout-mqtt/turnout/node/command"
 	"github.com/turnout-mqtt/turnout/node/directory"
@@ -67,6 +68,7 @@ type Node struct {
 	config    Config
 	log       *slog.Logger
 	tables    *fsm.Tables
+	memory    *memory.Budget
 	peer      *peer.Resumable
 	manager   *upstream.Manager
 	commander *channel.Commander
@@ -176,6 +178,7 @@ func (n *Node) openListeners(ctx context.Context) (context.Context, error) {
 	n.wg.Go(func() { n.files.Run(duties, n.look, func() { n.judgeFiles(time.Now()) }) })
 	n.wg.Go(func() { n.closeWhileDetached(duties) })
 	n.wg.Go(func() { n.watchPorts(duties) })
+	n.wg.Go(func() { n.watchMemory(duties) })
 	n.wg.Go(func() { n.history.Run(duties) })
 	if n.config.Backup.Dir != "" {
 		n.wg.Go(func() { n.peer.RunWhileLeader(duties, n.backups.Lead) })

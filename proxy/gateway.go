@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/internal/memory"
 	"github.com/turnout-mqtt/turnout/proxy/budget"
 	"github.com/turnout-mqtt/turnout/proxy/carry"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
@@ -57,6 +58,8 @@ type Options struct {
 	Listen     listen.Func           // nil: bind new sockets
 	// SpareProcessor lets the gateway change GOMAXPROCS; see event.Options.
 	SpareProcessor bool
+	// Memory bounds what connections hold before they become sessions. nil: no bound.
+	Memory *memory.Budget
 }
 
 // Gateway is the data plane of one process.
@@ -101,6 +104,7 @@ type Gateway struct {
 	portable    bool          // event loops without epoll, as on macOS; only tests set it
 	spare       bool          // Options.SpareProcessor
 
+	memory       *memory.Pool // for connections that are not sessions yet
 	descriptors  int          // largest number of open sockets for devices and nodes
 	pendingCount atomic.Int64 // connections that are not sessions yet
 	leaving      atomic.Bool  // the listeners are closed and stay so
@@ -163,6 +167,7 @@ func New(cfg Config, o Options) (*Gateway, error) {
 	if cfg.ConnectionLogBytes > 0 {
 		g.connections = connlog.New(cfg.ConnectionLogBytes)
 	}
+	g.memory = o.Memory.OrUnlimited().Connects
 	sources, _ := cfg.sources() // validated
 	g.brokers = dial.NewBrokers(sources, o.Now)
 	g.carrier, g.ledger = carry.New(o.Tables, o.Ledger, g.brokers, o.Logger), o.Ledger

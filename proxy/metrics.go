@@ -31,6 +31,7 @@ const (
 	resultUnavailable  result = "unavailable" // no node could serve the device
 	resultShuttingDown result = "shutting_down"
 	resultOverload     result = "overload" // closed at once, because the gateway ran short of descriptors
+	resultMemory       result = "memory"   // the memory budget for unfinished connections was used up
 )
 
 // removedCluster is the value of the label cluster for clusters that do not exist any more.
@@ -116,7 +117,7 @@ func register(r prometheus.Registerer, cs ...prometheus.Collector) error {
 func results() []result {
 	all := []result{
 		resultAccepted, resultBroker, resultBrokerClosed, resultProbe, resultHangup, resultTimeout, resultProxyHeader, resultTLS, resultTLSRevoked, resultTLSDisplaced,
-		resultUnavailable, resultShuttingDown, resultOverload,
+		resultUnavailable, resultShuttingDown, resultOverload, resultMemory,
 	}
 	for _, l := range budget.ConnectLimits() {
 		all = append(all, result(l))

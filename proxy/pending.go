@@ -52,7 +52,8 @@ type pendingConn struct {
 
 	tls proxyheader.TLSInfo // about the device's TLS, whether it ends here or at the load balancer
 
-	in []byte // an incomplete header or CONNECT
+	in     []byte // an incomplete header or CONNECT
+	memory pendingMemory
 
 	packet     []byte // the CONNECT as the device sent it
 	begun      Moment // when that was complete
@@ -190,7 +191,7 @@ func (p *pendingConn) expired() {
 func (p *pendingConn) readUntil(want func(b []byte) bool) {
 	for {
 		buf := p.ls.loop.Buffer()
-		n, err := p.dev.Read(buf)
+		n, err := p.readDevice(buf)
 		if n == 0 {
 			p.readFailed(err)
 			return
@@ -214,6 +215,7 @@ func (p *pendingConn) readUntil(want func(b []byte) bool) {
 func (p *pendingConn) readFailed(err error) {
 	switch {
 	case errors.Is(err, event.ErrAgain):
+		p.chargeMemory()
 	case p.endForViolation(err):
 	case !p.gotBytes: // includes a load balancer that ends its probe with a reset
 		p.finish(resultProbe)
@@ -293,6 +295,7 @@ func (p *pendingConn) logEnd(res result) {
 func (p *pendingConn) done(res result) {
 	p.stage = stageDone
 	p.in, p.packet, p.early, p.lastRefusal = nil, nil, nil, nil
+	p.memory.release()
 	p.ls.loop.Disarm(&p.timer)
 	if p.admitted {
 		p.g.admission.Leave()

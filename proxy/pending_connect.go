@@ -49,7 +49,7 @@ func (p *pendingConn) parseConnect(b []byte) bool {
 	}
 	p.begun = p.g.sessions.Clock.Next()
 	p.stage, p.deadline = stageAttempt, p.ls.loop.Now().Add(p.g.cfg.ConnectTimeout)
-	if p.route(&c) {
+	if p.chargeMemory() && p.route(&c) {
 		p.connectInOrder()
 	}
 	return true
@@ -69,15 +69,16 @@ func (p *pendingConn) badConnect(err error) {
 // readEarly holds what the device sends before the CONNACK, which MQTT allows (3.1.1 §3.1.4). Reading also shows when the device breaks the
 // connection. A device that only ended its stream still gets its answer.
 func (p *pendingConn) readEarly() {
-	for !p.deviceEnded {
+	for !p.deviceEnded && p.chargeMemory() {
 		if len(p.early) >= maxEarlyBytes {
 			return // the relay reads the rest
 		}
 		buf := p.ls.loop.Buffer()
-		n, err := p.dev.Read(buf[:min(len(buf), maxEarlyBytes-len(p.early))])
+		n, err := p.readDevice(buf[:min(len(buf), maxEarlyBytes-len(p.early))])
 		if n == 0 {
 			switch {
 			case errors.Is(err, event.ErrAgain):
+				p.chargeMemory()
 			case endOfStream(err):
 				p.deviceEnded = true // the relay reads the end again and passes it on
 			default:

@@ -40,6 +40,7 @@ func (p *pendingConn) readProxyHeader() {
 		p.tls = h.TLSInfo
 		if rest := b[consumed:]; len(rest) > 0 {
 			p.dev.Unread(rest)
+			p.memory.unread = len(rest)
 		}
 		p.in = nil
 		p.gotBytes = false
@@ -54,7 +55,9 @@ func (p *pendingConn) startTLS() {
 		p.startWebSocket()
 		return
 	}
-	p.stage = stageTLS
+	if p.stage = stageTLS; !p.chargeMemory() {
+		return
+	}
 	p.dev.SetHandler(p)
 	p.dev.StartMovableTLS(p.listener.tls.TLSConfig(), true, p.listener.cfg.TLS.HandOver, p.deadline, p.tlsDone)
 }

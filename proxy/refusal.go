@@ -19,7 +19,7 @@ func refusalOf(reason result) mqtt.Refusal {
 		return mqtt.RefuseNotAuthorized // 0x87, 5
 	case result(route.KeyTooLong):
 		return mqtt.RefuseClientID // 0x85, 2
-	case result(budget.TooManySessions), result(route.RegistryLater):
+	case result(budget.TooManySessions), result(route.RegistryLater), resultMemory:
 		return mqtt.RefuseBusy // 0x89, 3
 	case result(budget.GatewayRate), result(budget.SourceRate), result(budget.ClusterRate), result(budget.NodeRate):
 		return mqtt.RefuseConnectRate // 0x9F, 3

@@ -21,6 +21,7 @@ var refusalTexts = map[result]string{
 	resultTLSDisplaced: "the device was silent in the middle of its TLS handshake while others waited; tls_handshakes is the limit",
 	resultUnavailable:  "no node of the cluster could serve the device",
 	resultOverload:     "the gateway has no file descriptors left; raise its limit of open files, or add a gateway",
+	resultMemory:       "the memory budget for connects is used up, and this connection was the largest, stalled or newest",
 
 	result(budget.TooManySessions): "the gateway has as many sessions as max_sessions allows",
 	result(budget.GatewayRate):     "more devices connect than connects_per_second of the gateway allows",

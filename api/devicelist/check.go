@@ -35,6 +35,7 @@ func (l *List) Check() (*Report, error) {
 	report := &Report{}
 	report.add(l.unknownColumns()...)
 	var keys Repeats
+	var keyBytes int
 	var rounded rounding
 	var hex hexSurvey
 	changed := lookalikes()
@@ -57,7 +58,11 @@ func (l *List) Check() (*Report, error) {
 			continue
 		}
 		report.Devices++
+		if err := l.options.reserveMemory(rowBytes); err != nil {
+			return nil, err
+		}
 		keys.Add(row.Device.Key)
+		keyBytes += len(row.Device.Key)
 		if l.Form.Format == CSV || l.Form.Format == XLSX {
 			hex.add(l, &row)
 		}
@@ -82,6 +87,11 @@ func (l *List) Check() (*Report, error) {
 		return nil, err
 	}
 	if l.Form.Format != NDJSON && !l.options.KeysOnly {
+		repeats := keys.Count()
+		repeated := min(repeats, report.Devices-repeats) // at most so many keys have several rows
+		if err := l.options.reserveMemory(int64(repeated) * int64(repeatBytes+keyBytes/max(1, report.Devices))); err != nil {
+			return nil, err
+		}
 		l.repeated = keys.hashes()
 	}
 	if len(l.repeated) > 0 {
@@ -153,6 +163,8 @@ func (e earlier) findConflict(row Row) int {
 	if len(e.hashes) == 0 || !e.hashes[hashOf(d.Key)] {
 		return 0
 	}
+	// The values are parts of the row's text, which may be far longer.
+	d.Key, d.Cluster, d.Pin = strings.Clone(d.Key), cloneText(d.Cluster), cloneText(d.Pin)
 	before := e.first[d.Key]
 	if before == nil {
 		e.first[d.Key] = &mergedRows{row.Line, d}
@@ -164,6 +176,13 @@ func (e earlier) findConflict(row Row) int {
 	}
 	before.device = d
 	return 0
+}
+
+func cloneText(text *string) *string {
+	if text == nil {
+		return nil
+	}
+	return new(strings.Clone(*text))
 }
 
 // mergeValue fills a missing value with the earlier one, and reports whether the two agree.

@@ -38,6 +38,9 @@ type Options struct {
 	Sheet    string // of a workbook that has several
 	// MaxWorkbookBytes limits the unpacked size of a workbook, which is read into memory. 0 means 512 MiB.
 	MaxWorkbookBytes int64
+	// Reserve is asked when Open or Check needs about so many more bytes of memory. If it returns false, they fail.
+	// It may be nil.
+	Reserve func(bytes int64) bool
 }
 
 // List is a list of devices whose form is known. It reads its input anew for each pass.

@@ -64,7 +64,12 @@ func (b *workbook) convertSheet(name string) (*sheet, error) {
 	}
 	defer shown.Close()
 	s, limited := &sheet{book: b, numeric: map[int][]int{}}, &budget{from: part}
+	reserved := 0
 	for decoder := xml.NewDecoder(limited); int64(s.text.Len()) <= b.limit; {
+		if err := b.options.reserveMemory(2 * int64(s.text.Cap()-reserved)); err != nil { // also for s.numeric
+			return nil, err
+		}
+		reserved = s.text.Cap()
 		limited.left = maxEntry
 		switch err := s.readElement(decoder, shown); {
 		case errors.Is(err, io.EOF):

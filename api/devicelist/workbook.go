@@ -27,6 +27,7 @@ type workbook struct {
 	file    *excelize.File
 	archive *zip.Reader
 	limit   int64
+	options *Options
 	// stale says that the writer left formulas for a spreadsheet to calculate. Such programs store 0 as their result.
 	stale bool
 }
@@ -58,7 +59,7 @@ func (b *workbook) readStale() (bool, error) {
 
 // openWorkbook turns one sheet into CSV with a line for each row, so that every check of a table applies to it.
 func (l *List) openWorkbook() error {
-	book, err := loadWorkbook(l.in, cmp.Or(l.options.MaxWorkbookBytes, defaultMaxWorkbook))
+	book, err := loadWorkbook(l.in, &l.options)
 	if err != nil {
 		return err
 	}
@@ -87,15 +88,33 @@ func (l *List) openWorkbook() error {
 	return l.checkMerged(s.merged)
 }
 
-// loadWorkbook unpacks a workbook of at most limit bytes.
-func loadWorkbook(in io.Reader, limit int64) (*workbook, error) {
-	packed, err := io.ReadAll(io.LimitReader(in, limit+1))
+// readPacked reads the file, and reserves the memory for it, the library's copy and the archive's directory.
+func (b *workbook) readPacked(in io.ReadSeeker) ([]byte, error) {
+	size, err := in.Seek(0, io.SeekEnd)
 	if err != nil {
 		return nil, fmt.Errorf("read workbook: %w", err)
 	}
-	b := &workbook{limit: limit}
-	if int64(len(packed)) > limit {
+	if size > b.limit {
 		return nil, b.tooLarge()
+	}
+	if err := b.options.reserveMemory(3 * size); err != nil {
+		return nil, err
+	}
+	packed, err := readStart(in, int(size))
+	if err != nil {
+		return nil, fmt.Errorf("read workbook: %w", err)
+	}
+	const entryMagic = "PK\x01\x02"
+	return packed, b.options.reserveMemory(partBytes * int64(bytes.Count(packed, []byte(entryMagic))))
+}
+
+// loadWorkbook unpacks a workbook within the limits of o.
+func loadWorkbook(in io.ReadSeeker, o *Options) (*workbook, error) {
+	limit := cmp.Or(o.MaxWorkbookBytes, defaultMaxWorkbook)
+	b := &workbook{limit: limit, options: o}
+	packed, err := b.readPacked(in)
+	if err != nil {
+		return nil, err
 	}
 	if b.archive, err = zip.NewReader(bytes.NewReader(packed), int64(len(packed))); err != nil {
 		return nil, fmt.Errorf("the workbook is damaged or cut off: %w", err)
@@ -109,6 +128,9 @@ func loadWorkbook(in io.Reader, limit int64) (*workbook, error) {
 	}
 	if !slices.ContainsFunc(b.archive.File, func(f *zip.File) bool { return f.Name == "xl/workbook.xml" }) {
 		return nil, errors.New("this ZIP archive is not an .xlsx workbook; unpack it, or save the table as .xlsx or CSV")
+	}
+	if err := b.reserveParts(); err != nil {
+		return nil, err
 	}
 	if b.stale, err = b.readStale(); err != nil {
 		return nil, fmt.Errorf("the workbook is damaged: %w", err)

@@ -627,6 +627,14 @@ groups:
           summary: "Gateway {{ $labels.instance }} is nearly full"
           description: "{{ $value | humanizePercentage }} of max_sessions. Add a gateway, or raise the limit of open files."
           runbook: docs/alerts.md#turnoutsessionsnearlimit
+      - alert: TurnoutMemoryBudget
+        expr: turnout_alarm{alarm="memory_budget"} == 1
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses clients that exceed its memory budget"
+          description: "Connected devices are not affected. GET /v1/status names the pool."
+          runbook: docs/alerts.md#turnoutmemorybudget
       - alert: TurnoutSourcePorts
         expr: turnout_alarm{alarm="source_ports"} == 1
         for: 1m

@@ -43,6 +43,7 @@ const (
 	AlarmRevocations  = "revocation_list"        // a revocation list is overdue
 	AlarmMissingValue = "missing_value"          // a key that protects access or locates data has no value
 	AlarmPorts        = "source_ports"           // connections to a broker node take nearly all source ports
+	AlarmMemory       = "memory_budget"          // clients were refused because a pool of the memory budget was full
 	AlarmWebhook      = "webhook"                // events were dropped, or the receiver does not take them
 	AlarmMove         = "move"                   // a move of devices has stopped itself
 	AlarmStandby      = "standby"                // the standby of a cluster has its devices; only the leader says so

@@ -29,6 +29,7 @@ var remedies = map[string]string{
 	AlarmRevocations:  "Install the newest revocation list, and check the job that fetches it.",
 	AlarmMissingValue: "Give the key a value or remove it, then restart or upgrade this gateway.",
 	AlarmPorts:        "Widen net.ipv4.ip_local_port_range, add source_addresses, or add a gateway.",
+	AlarmMemory:       "Find the clients with turnout refusal list or turnout application list, or give the gateway more memory.",
 	AlarmWebhook:      "Repair the receiver of the webhook; events that still wait are sent within 15 s.",
 	AlarmMove:         "Repair what keeps the devices from arriving, then resume the move or revert it.",
 	AlarmLocalStandby: "Bring back most voters, or the network to them. Until then, other gateways may use the other cluster.",

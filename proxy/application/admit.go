@@ -37,12 +37,17 @@ func (srv *Server) serveConnection(l *Listener, conn net.Conn) {
 	defer context.AfterFunc(srv.ctx, func() { _ = conn.Close() })()
 	defer closeGently(conn)
 	_ = conn.SetDeadline(time.Now().Add(srv.opts.ConnectWait))
-	client, err := l.Transport.Accept(useRawCalls(conn))
+	metered := srv.meterConnection(useRawCalls(conn))
+	client, err := l.Transport.Accept(metered)
+	client.Socket = metered.Conn
 	in := bufio.NewReader(client)
 	var connect mqtt.Connect
 	var whole []byte
 	if err == nil {
 		whole, err = readConnect(in, srv.opts.MaxConnectBytes)
+	}
+	if metered.login.Release(); metered.refused.Load() {
+		err = errLoginMemory
 	}
 	if err == nil {
 		connect, err = packet.ParseConnect(whole)
@@ -50,6 +55,7 @@ func (srv *Server) serveConnection(l *Listener, conn net.Conn) {
 	if err == nil {
 		srv.removePending(conn)
 		s := newSession(srv, l, client, connect)
+		metered.session, s.memory.loginBytes = &s.memory, metered.received
 		traced, endTrace := s.offerToTraces(whole, in)
 		if err = s.serve(traced); err != nil {
 			srv.refuseConnection(l, s.client, &connect, err)
@@ -73,8 +79,10 @@ func readConnect(in *bufio.Reader, limit int) ([]byte, error) {
 			return nil, err
 		}
 	}
-	whole := make([]byte, size)
-	_, err := io.ReadFull(in, whole)
+	whole, err := io.ReadAll(io.LimitReader(in, int64(size))) // an announced length takes no memory
+	if err == nil && len(whole) < size {
+		err = io.ErrUnexpectedEOF
+	}
 	return whole, err
 }
 
@@ -148,6 +156,8 @@ func (srv *Server) addSession(s *session) error {
 	case len(srv.sessions) >= maxSessions || legs > maxAllLegs:
 		const text = "a gateway serves at most %d applications with %d broker connections"
 		return &refusal{mqtt.RefuseBusy, fmt.Sprintf(text, maxSessions, maxAllLegs)}
+	case !s.memory.takeConnection(own):
+		return &refusal{mqtt.RefuseBusy, "the gateway's memory budget for applications is used up"}
 	}
 	srv.sessions[s] = true
 	return nil

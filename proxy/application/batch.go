@@ -161,7 +161,7 @@ func (k *link) sendWaiting() {
 		if k.out.isFull() || p.QoS > 0 && len(k.inFlight) >= k.window {
 			return
 		}
-		if t.message.cost > bufferBytes && k.session.countUnsentBytes() >= queueBytes {
+		if t.message.cost > bufferBytes && k.session.isQueueFull(k.session.countUnsentBytes()) {
 			k.session.outbound.lacksRoom = true
 			return
 		}
@@ -187,6 +187,7 @@ func (s *session) countUnsentBytes() (sum int) {
 
 // refillOutbox also serves the other links if one of them waits for the limit that their outboxes share.
 func (k *link) refillOutbox() {
+	k.session.returnMemory()
 	if !k.session.outbound.lacksRoom {
 		k.sendWaiting()
 		return

@@ -72,6 +72,14 @@ func (k *link) readPublish(h packet.Header) error {
 	if !k.awaitRoom(h, cost) {
 		return k.shedPublish(h)
 	}
+	k.paused = true
+	reserved := s.reserveMemory(cost)
+	if k.paused = false; !reserved {
+		// The session is ending. The link stays for the last PUBACKs, and no later message may overtake this one.
+		k.shedding = true
+		_, err := k.skipPublish(h)
+		return err
+	}
 	// The broker does not resend a message with QoS 0 that crosses the DISCONNECT of a move.
 	if k.out.closed && (!k.leaving || s.inbound.bytes >= queueBytes) {
 		return net.ErrClosed

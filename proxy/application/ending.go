@@ -87,8 +87,8 @@ func (s *session) finish() {
 	defer s.mu.Unlock()
 	if e.code == mqtt.CodePacketTooLarge { // a tool that publishes with QoS 0 does not notice the end
 		s.noteRefusal(reasonTooLarge, e.text)
-	} else if e.reason == reasonBadPacket {
-		s.noteRefusal(reasonBadPacket, e.text)
+	} else if e.reason == reasonBadPacket || e.reason == reasonMemory {
+		s.noteRefusal(e.reason, e.text)
 	}
 	if e != endDisconnect && e != endShutdown && e != endWillLost {
 		s.farewell.Code = packet.CodeWithWill

@@ -18,6 +18,7 @@ type filterSet struct {
 
 	withID, shared int
 	textBytes      int
+	memoryBytes    int                     // see measureFilter
 	tree           filterNode              // of those that are not plain topics
 	sorted         []fsm.ApplicationFilter // as of the last call of list; never changed in place
 	unsorted       map[string]bool         // changed since
@@ -77,6 +78,7 @@ func (set *filterSet) count(f fsm.ApplicationFilter, sign int) {
 		set.shared += sign
 	}
 	set.textBytes += sign * len(f.Filter)
+	set.memoryBytes += sign * measureFilter(f.Filter)
 	set.anyID, set.anyShared = set.withID > 0, set.shared > 0
 	if set.unsorted == nil {
 		set.unsorted = map[string]bool{}

@@ -10,7 +10,7 @@ import (
 // messages, and the application may wait for one of them before it acknowledges anything [MQTT-4.9.0-3]. So a link that
 // awaits an answer reads on: first into a reserve that all sessions share, and then by shedding messages.
 
-// defaultReserve is the size of that reserve.
+// defaultReserve is the size of that reserve, if the memory budget has room for it.
 const defaultReserve = 128 << 20
 
 // chargeInbox counts the memory of waiting messages. The caller holds the session's lock.
@@ -38,10 +38,10 @@ func (k *link) awaitRoom(h packet.Header, cost int) bool {
 		return false
 	}
 	// A small allowance keeps a quiet leg going while busy ones have used up the memory.
-	for s.inbound.bytes >= queueBytes && l.inboxBytes+cost > bufferBytes && !k.out.closed {
+	for s.isQueueFull(s.inbound.bytes) && l.inboxBytes+cost > bufferBytes && !k.out.closed {
 		// While the outbox is full, the application only has to read.
 		if len(k.inFlight)+len(k.requests) > 0 && s.accepted && !s.out.isFull() {
-			if s.srv.reserve.Load() >= int64(cost) {
+			if s.inbound.bytes < queueBytes || s.srv.reserve.Load() >= int64(cost) {
 				return true
 			}
 			// Retained messages wait for the end of a request, which has a time limit. Shedding would lose them.

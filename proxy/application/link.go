@@ -79,7 +79,11 @@ func newLink(l *leg, n fsm.Node, conn net.Conn, v mqtt.Version) *link {
 		if k.awaitsMore.Swap(false) {
 			acknowledgeSegments(conn)
 		}
-		return source.Read(p)
+		n, err := source.Read(p)
+		if len(p) > bufferBytes { // the body of a large message
+			l.session.memory.noteTraffic(n)
+		}
+		return n, err
 	}), bufferBytes/2)
 	return k
 }
@@ -213,6 +217,7 @@ func (k *link) sendPing() {
 	s := k.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.returnMemory() // of messages that were skipped, after which nothing is written
 	k.writePing()
 	k.probe.overdue, k.probe.recent = k.probe.recent, k.probe.received
 	if len(k.requests) == 0 && !s.subs.changing {

@@ -19,6 +19,7 @@ const (
 	reasonNotStored     = "not_stored"
 	reasonBadPacket     = "bad_packet"
 	reasonOverflow      = "overflow"
+	reasonMemory        = "memory"
 )
 
 // metrics has what a Server counts for operators. It is a prometheus.Collector, and reads the gauges from the sessions

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/internal/memory"
 	"github.com/turnout-mqtt/turnout/proxy/application/preface"
 	"github.com/turnout-mqtt/turnout/proxy/internal/trace"
 	"github.com/turnout-mqtt/turnout/proxy/listen"
@@ -38,6 +39,8 @@ type Options struct {
 	NoteRetained func(ctx context.Context, o fsm.SessionOwner, at fsm.Place, topic string, payload []byte)
 	// Detached reports that the tables are not the cluster's, so that every application is refused. nil: never.
 	Detached func() bool
+	// Memory bounds what all applications hold together. It may be nil.
+	Memory *memory.Budget
 	// Traces can follow the connections of applications. It may be nil.
 	Traces *trace.Hub
 	// Dial returns a connection to a node that is ready for a CONNECT. Its error is shown to operators.

@@ -257,6 +257,7 @@ func (s *session) finishMessage(m *message) {
 
 // answerPublishes acknowledges finished messages in the order of their arrival (§4.6). The caller holds s.mu.
 func (s *session) answerPublishes() {
+	s.returnMemory()
 	s.changed.Broadcast()
 	for q := &s.outbound.unanswered; q.len() > 0 && (*q.first()).finished; {
 		m := *q.first()

@@ -42,12 +42,13 @@ type Server struct {
 
 // New allocates a Server and registers its metrics.
 func New(o Options) (*Server, error) {
+	o.Memory = o.Memory.OrUnlimited()
 	srv := &Server{
 		opts: o, timers: makeDefaultTimers(), logRate: rate.NewLimiter(1, 50),
 		sockets: map[string]net.Listener{}, sessions: map[*session]bool{},
 	}
 	srv.ctx, srv.cancel = context.WithCancel(context.Background())
-	srv.reserve.Store(defaultReserve)
+	srv.reserve.Store(min(defaultReserve, o.Memory.Messages.Size()/3*2))
 	srv.metrics = newMetrics(srv)
 	return srv, o.Registerer.Register(srv.metrics)
 }
@@ -64,6 +65,7 @@ func (srv *Server) Open(ctx context.Context, l Listener) error {
 		return errors.Join(net.ErrClosed, socket.Close())
 	}
 	l.MaxPacketBytes = cmp.Or(l.MaxPacketBytes, defaultMaxPacket)
+	srv.fitPacketLimit(&l)
 	srv.sockets[l.Name] = socket
 	srv.metrics.addListener(l.Name)
 	srv.running.Go(func() { srv.acceptConnections(&l, socket) })

@@ -55,6 +55,7 @@ type session struct {
 	outbound publishes
 	subs     subscriptions
 	values   presentValues
+	memory   sessionMemory
 	troubles
 }
 
@@ -70,6 +71,7 @@ func newSession(srv *Server, l *Listener, client preface.Client, c mqtt.Connect)
 	s.log = srv.opts.Logger.With("listener", l.Name, "client_id", fmt.Sprintf("%.64s", s.key.ClientID))
 	s.ctx, s.end = context.WithCancelCause(context.Background())
 	s.legsCtx, s.stopLegs = context.WithCancel(srv.ctx)
+	s.openMemory()
 	s.gone = make(chan struct{})
 	s.changed.L, s.out.ready.L, s.inbound.room.L = &s.mu, &s.mu, &s.mu
 	s.inbound.open = map[uint16]receipt{}
@@ -90,6 +92,7 @@ func (s *session) serve(in io.Reader) error {
 		return err
 	}
 	defer s.srv.removeSession(s)
+	defer s.memory.release()
 	defer func() { s.srv.reserve.Add(s.inbound.countReserved()) }() // no link runs any more
 	if err := s.open(); err != nil {
 		s.stopLegs()
@@ -118,7 +121,8 @@ func (s *session) writePackets() {
 	err := s.out.writeTo(s.client, s.srv.timers.stall, func() {
 		s.deliverMessages()
 		s.changed.Broadcast()
-		if s.inbound.bytes >= queueBytes && !s.out.isFull() {
+		s.returnMemory()
+		if s.inbound.bytes >= tightBytes && !s.out.isFull() {
 			s.inbound.room.Broadcast()
 		}
 	})
@@ -154,6 +158,11 @@ func (s *session) readPackets(source io.Reader) error {
 			}
 			continue
 		}
+		if h.Length > bufferBytes {
+			if err := s.reserveLargePacket(h.Type(), h.Length); err != nil {
+				return err
+			}
+		}
 		body, err := packet.ReadBody(in, h)
 		if err != nil {
 			return err
@@ -170,15 +179,15 @@ func (s *session) hasRoom(t mqtt.PacketType) bool {
 	case mqtt.PUBACK, mqtt.DISCONNECT:
 		return true
 	case mqtt.PUBLISH:
-		if s.outbound.open >= maxOpenPublishes || s.outbound.bytes >= queueBytes {
+		if s.outbound.open >= maxOpenPublishes || s.isQueueFull(s.outbound.bytes) {
 			return false
 		}
 	case mqtt.SUBSCRIBE, mqtt.UNSUBSCRIBE:
-		if s.subs.bytes >= queueBytes {
+		if s.isQueueFull(s.subs.bytes) {
 			return false
 		}
 	}
-	return len(s.out.buffer) < queueBytes
+	return !s.isQueueFull(len(s.out.buffer))
 }
 
 // awaitRoom fails if the connection ends first. The caller holds s.mu.
@@ -195,6 +204,11 @@ func (s *session) handlePacket(h packet.Header, body []byte) error {
 	if err := s.awaitRoom(h.Type()); err != nil {
 		return err
 	}
+	// Acknowledgements free memory, so they never wait for it.
+	if h.Type() == mqtt.PUBLISH && s.memory.reading == 0 && !s.reserveMemory(2*len(body)) {
+		return endMemory
+	}
+	s.memory.reading = 0
 	switch t, version := h.Type(), s.connect.Version; {
 	case t == mqtt.PUBLISH:
 		return s.queuePublish(h, body)

@@ -38,6 +38,7 @@ var remedies = map[string]string{
 	reasonTooMany:   "use wildcards, or spread the filters over several connections",
 	reasonNotStored: "check that the gateways have a leader, and remove unused sessions with turnout application remove",
 	reasonOverflow:  "subscribe with QoS 1 so that the brokers queue the messages, or add members to a $share group",
+	reasonMemory:    "let the application read faster, send smaller messages, or give the gateway more memory (memory_budget_bytes)",
 }
 
 // Failure counts the messages and filters of one application that did not get through for one reason.

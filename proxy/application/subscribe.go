@@ -35,7 +35,7 @@ type change struct {
 
 func estimateCost(r packet.Request) (cost int) {
 	for _, f := range r.Filters {
-		cost += len(f.Text) + messageOverhead
+		cost += measureFilter(f.Text)
 	}
 	return cost
 }
@@ -43,6 +43,9 @@ func estimateCost(r packet.Request) (cost int) {
 // queueRequest takes a SUBSCRIBE or UNSUBSCRIBE. The caller holds s.mu.
 func (s *session) queueRequest(h packet.Header, body []byte) error {
 	r, err := packet.ParseRequest(h, body, s.connect.Version)
+	if err == nil && !s.reserveMemory(estimateCost(r)) {
+		return endMemory
+	}
 	if err == nil {
 		s.subs.requests.push(r)
 		s.subs.queued++
@@ -77,6 +80,7 @@ func (s *session) serveRequests() {
 			for _, r := range requests {
 				s.subs.served++
 				s.subs.bytes -= estimateCost(r)
+				s.chargeState()
 			}
 			s.changed.Broadcast()
 			s.deliverMessages()

@@ -26,6 +26,8 @@ type handshake struct {
 	asked    bool // for a slot
 	slots    *slots
 
+	unreported int // bytes; see countReceived
+
 	// Guarded by slots.mu.
 	entry  *list.Element // in slots.wait
 	quiet  *list.Element // in slots.quiet

@@ -38,6 +38,7 @@ type Loop struct {
 	// records are TLS records that wait for others, and gathering is the connection that writes them; see records.go.
 	records   []byte
 	gathering *Conn
+	encrypted int              // see Conn.ReadCounting
 	ciphers   *tlsrecord.Cache // nil until a connection needs it
 
 	accepted     *Conn // while its accept runs; acceptedFrom is its peer

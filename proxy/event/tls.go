@@ -17,9 +17,13 @@ type tlsSocket struct {
 
 func (s *tlsSocket) Read(p []byte) (int, error) {
 	if s.handshake != nil {
-		return s.handshake.read(p)
+		n, err := s.handshake.read(p)
+		s.handshake.countReceived(n)
+		return n, err
 	}
-	return s.conn.readSocket(p)
+	n, err := s.conn.readSocket(p)
+	s.conn.loop.encrypted += n
+	return n, err
 }
 
 func (s *tlsSocket) Write(p []byte) (int, error) {

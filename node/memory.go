@@ -1,0 +1,45 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/internal/memory"
+	"github.com/turnout-mqtt/turnout/node/internal/rpc"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
+	"github.com/turnout-mqtt/turnout/node/peer"
+)
+
+// shortageTime without a refusal ends the alarm about the memory budget.
+const shortageTime = time.Minute
+
+// buildMemory derives the memory budget.
+func (n *Node) buildMemory(o Options, _ rpc.Mux) error {
+	limits := memory.FindLimits()
+	limits.Configured = int64(n.config.MemoryBudgetBytes)
+	for _, l := range n.config.Listeners {
+		limits.MaxPacket = max(limits.MaxPacket, int64(l.MaxPacketBytes))
+	}
+	if n.memory = memory.New(limits); o.Registerer == nil {
+		return nil
+	}
+	return o.Registerer.Register(n.memory)
+}
+
+// watchMemory keeps the alarm about the memory budget until ctx ends.
+func (n *Node) watchMemory(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-n.memory.Refused():
+		}
+		for pools := n.memory.TakeShortage(); pools != ""; pools = n.memory.TakeShortage() {
+			n.peer.SetAlarm(peer.AlarmMemory, "clients were refused because they exceeded the memory budget for "+pools)
+			if !sleep.For(ctx, shortageTime) {
+				return
+			}
+		}
+		n.peer.SetAlarm(peer.AlarmMemory, "")
+	}
+}
