@@ -51,7 +51,7 @@ func New(c Config, o Options) (*Node, error) {
 	// Each step uses the parts of the steps before it, and adds the calls that its own parts answer to mux.
 	mux := rpc.Mux{}
 	for _, build := range []func(Options, rpc.Mux) error{
-		n.buildMemory, n.buildPeer, n.buildDuties, n.buildUpstream, n.buildLedger, n.buildWebhook, n.buildProxy, n.buildFleet,
+		n.buildMemory, n.buildPeer, n.buildDuties, n.buildUpstream, n.buildLedger, n.buildWebhook, n.buildTickets, n.buildProxy, n.buildFleet,
 		n.buildCommands, n.buildApplications, n.buildHistory, n.buildTransit, n.buildAPI,
 	} {
 		if err := build(o, mux); err != nil {
@@ -141,7 +141,7 @@ func (n *Node) buildWebhook(o Options, _ rpc.Mux) (err error) {
 func (n *Node) buildProxy(o Options, _ rpc.Mux) (err error) {
 	n.gateway, err = proxy.New(n.config.Config, proxy.Options{
 		Tables: n.tables, Proposer: n.peer, MayPlace: n.peer.MayPlace, CaughtUp: n.peer.CaughtUp, Detached: n.peer.Detached,
-		Registry: n.registry, Ledger: n.ledger, SpareProcessor: o.Alone, Memory: n.memory,
+		Registry: n.registry, Ledger: n.ledger, SpareProcessor: o.Alone, TicketKeys: n.tickets.Keys, Memory: n.memory,
 		Listen: o.Listen, Logger: n.partLogger("proxy"), Registerer: o.Registerer,
 		Notes: func(batch []connlog.Entry, lost int) {
 			n.fleet.Events().NoteConnections(batch, lost)

@@ -27,6 +27,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/internal/legacy"
 	"github.com/turnout-mqtt/turnout/node/internal/locator"
 	"github.com/turnout-mqtt/turnout/node/internal/sharing"
+	"github.com/turnout-mqtt/turnout/node/internal/tickets"
 	"github.com/turnout-mqtt/turnout/node/ledger"
 	"github.com/turnout-mqtt/turnout/node/locate"
 	"github.com/turnout-mqtt/turnout/node/moves"
@@ -85,6 +86,7 @@ type Node struct {
 	router    *locate.Router
 	listeners *application.Server
 	sharing   *sharing.Carrier
+	tickets   *tickets.Exchange
 	webhook   *webhook.Webhook
 	registry  *registry.Registry
 	devices   entrance
@@ -158,6 +160,7 @@ func (n *Node) openListeners(ctx context.Context) (context.Context, error) {
 	duties, cancel := context.WithCancel(context.Background())
 	n.duties = cancel
 	n.startStandbys(duties)
+	n.wg.Go(func() { n.tickets.Run(duties) })
 	n.startDirectory(duties)
 	n.startApplicationDuties(duties)
 	if err := n.gateway.Open(ctx); err != nil {

@@ -21,6 +21,8 @@ type inheritedState struct {
 	Peer     peer.Standing  `json:"peer"`
 	Record   client.Upgrade `json:"record"`
 	Contacts []peer.Contact `json:"contacts"`
+	// TicketKeys are secret, so this state must reach no file and no log.
+	TicketKeys []byte `json:"ticket_keys,omitempty"`
 }
 
 // incoming is an upgrade in the new process.
@@ -67,6 +69,7 @@ func (in *incoming) loadData(ctx context.Context, data []byte, parts net.Conn) e
 		return errors.Join(fmt.Errorf("decode state: %w", err), parts.Close())
 	}
 	n.upgrader.SetLast(state.Record)
+	n.tickets.Keys.Import(state.TicketKeys)
 	if err := n.expectParts(ctx, parts); err != nil {
 		return err
 	}

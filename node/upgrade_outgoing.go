@@ -114,7 +114,7 @@ func (o *outgoing) releaseData(ctx context.Context, parts net.Conn) (state inher
 		return state, fmt.Errorf("release data_dir: %w", err)
 	}
 	o.logPhase("load")
-	state.Record = *o.record
+	state.Record, state.TicketKeys = *o.record, o.n.tickets.Keys.Export()
 	return state, nil
 }
 

@@ -24,6 +24,7 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/health"
 	"github.com/turnout-mqtt/turnout/proxy/internal/trace"
 	"github.com/turnout-mqtt/turnout/proxy/listen"
+	"github.com/turnout-mqtt/turnout/proxy/listenertls"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
 	"github.com/turnout-mqtt/turnout/proxy/route"
 	"github.com/turnout-mqtt/turnout/proxy/session"
@@ -60,6 +61,8 @@ type Options struct {
 	SpareProcessor bool
 	// Memory bounds what connections hold before they become sessions. nil: no bound.
 	Memory *memory.Budget
+	// TicketKeys serve the listeners with tls.resume_for. nil: no TLS session is resumed.
+	TicketKeys listenertls.TicketKeys
 }
 
 // Gateway is the data plane of one process.
@@ -76,6 +79,7 @@ type Gateway struct {
 	health      *health.Tracker
 	retries     *budget.Retries
 	admission   *budget.Admission
+	ticketKeys  listenertls.TicketKeys
 	brokers     *dial.Brokers
 	sessions    *session.Table
 	carrier     *carry.Carrier
@@ -158,7 +162,7 @@ func New(cfg Config, o Options) (*Gateway, error) {
 	}
 	g := &Gateway{
 		cfg: cfg, listen: o.Listen, log: o.Logger, tables: o.Tables, mayPlace: o.MayPlace, caughtUp: o.CaughtUp, metrics: m, health: health.NewTracker(o.Now),
-		detached: o.Detached,
+		detached: o.Detached, ticketKeys: o.TicketKeys,
 		bindings: newBindingWriter(o.Proposer, o.Logger, m.bindings), ruleBinds: newRuleBindingWriter(o.Proposer, o.Logger, m.bindings),
 		lingerTime: lingerTime, retries: budget.NewRetries(o.Now), traffic: &trafficCounters{loops: runtime.GOMAXPROCS(0)},
 		descriptors: descriptors(), begun: make(chan []Begun, begunQueued), elsewhere: o.Elsewhere, spare: o.SpareProcessor,

@@ -45,7 +45,7 @@ func newListener(cfg ListenerConfig, number int, g *Gateway) (*listener, error) 
 	}
 	if cfg.TLS != nil {
 		var err error
-		if l.tls, err = listenertls.Load(*cfg.TLS); err != nil {
+		if l.tls, err = loadListenerTLS(cfg, g.ticketKeys, g.metrics); err != nil {
 			return nil, err
 		}
 		l.tlsFailures = g.metrics.tlsFailures(cfg.Name)

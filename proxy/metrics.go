@@ -53,6 +53,7 @@ type Metrics struct {
 	notesDropped prometheus.Counter
 	closed       *prometheus.CounterVec // reason, boundary
 	tls          *prometheus.CounterVec // listener, reason
+	resumptions  *prometheus.CounterVec // listener, result
 }
 
 // NewMetrics creates the counters and registers them, unless r is nil. It fails when a name is already registered.
@@ -90,14 +91,15 @@ func NewMetrics(r prometheus.Registerer) (*Metrics, error) {
 			Name: "turnout_connection_log_dropped_total", Help: "Events of devices that the connection log missed because too many came at once.",
 		}),
 	}
-	m.closed, m.tls = newClosedCounter(), newTLSFailureCounter()
+	m.closed, m.tls, m.resumptions = newClosedCounter(), newTLSFailureCounter(), newResumptionCounter()
 	for _, r := range bindingResults() {
 		m.bindings.WithLabelValues(r)
 	}
 	for _, r := range seenResults() {
 		m.seen.WithLabelValues(r)
 	}
-	return m, register(r, m.connects, m.attempts, m.duration, m.ends, m.bindings, m.seen, m.accepting, m.closed, m.tls, m.provisional, m.notices, m.notesDropped)
+	return m, register(r, m.connects, m.attempts, m.duration, m.ends, m.bindings, m.seen, m.accepting, m.closed, m.tls,
+		m.resumptions, m.provisional, m.notices, m.notesDropped)
 }
 
 // register adds collectors to r, if there is one.

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"time"
 )
 
 // Values of client_auth.
@@ -31,6 +32,8 @@ type Config struct {
 	MaxRecordSize int `yaml:"max_record_size"`
 	// HandOver lets the gateway pass the sessions to its successor in an upgrade; see package tlsrecord.
 	HandOver bool `yaml:"hand_over"`
+	// ResumeFor is how long after a full handshake a client may resume its session; 0: never.
+	ResumeFor time.Duration `yaml:"resume_for"`
 }
 
 // Validate checks the values and reads no files. Errors name the field and what it may be.
@@ -57,6 +60,9 @@ func (c Config) Validate() error {
 	}
 	if c.MaxRecordSize != 0 && (c.MaxRecordSize < 512 || c.MaxRecordSize > 16384) {
 		return errors.New("tls.max_record_size: must be 512 to 16384 bytes")
+	}
+	if c.ResumeFor != 0 && (c.ResumeFor < time.Minute || c.ResumeFor > maxResumeFor) {
+		return errors.New("tls.resume_for: must be 0s, or 1m to 168h")
 	}
 	if len(c.CipherSuites) > 0 && c.MinVersion == "1.3" {
 		return errors.New(`tls.cipher_suites: are those of TLS 1.2, which min_version "1.3" switches off`)

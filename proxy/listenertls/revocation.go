@@ -156,3 +156,8 @@ func (r *revocations) isRevoked(cert *x509.Certificate) bool {
 	own := slices.DeleteFunc(slices.Clone(lists), func(l CRL) bool { return !isSignedBy(cert, l.signer) })
 	return len(own) == 0 || slices.ContainsFunc(own, hasSerial)
 }
+
+// isListed reports whether any list with the issuer's name has the serial number. isRevoked is more exact.
+func (r *revocations) isListed(id certificateID) bool {
+	return slices.ContainsFunc(r.byIssuer[id.issuer], func(l CRL) bool { return l.serials[id.serial] })
+}

@@ -20,14 +20,13 @@ import (
 // as much time to each handshake; in a reconnect storm that affects all devices at once. P-384 and P-521 are left out,
 // because a device could choose them to cost the gateway several times as much.
 //
-// There are no session tickets. Behind a load balancer they would only help if all gateways shared their keys and kept
-// them over a restart. Without them a full handshake is a little shorter, and each connection is verified against the
-// current authorities.
+// There are session tickets only with Config.ResumeFor; see resumption.go.
 type Server struct {
-	cfg     Config
-	serving *tls.Config
-	reading sync.Mutex                  // one reading at a time, so that the last one counts
-	current atomic.Pointer[loadedFiles] // never changed
+	cfg        Config
+	resumption *Resumption // nil: no tickets
+	serving    *tls.Config
+	reading    sync.Mutex                  // one reading at a time, so that the last one counts
+	current    atomic.Pointer[loadedFiles] // never changed
 }
 
 // loadedFiles is what the files of a listener said when they were read.
@@ -36,20 +35,34 @@ type loadedFiles struct {
 	chain       []*x509.Certificate // of the listener
 	authorities []*x509.Certificate // of client certificates
 	revoked     *revocations
+	binding     []byte // of tickets; see computeBinding
 }
 
-// Load reads the files. Errors name the file.
-func Load(cfg Config) (*Server, error) {
+// Load reads the files. Errors name the file. The Server resumes no sessions.
+func Load(cfg Config) (*Server, error) { return LoadResuming(cfg, Resumption{}) }
+
+// LoadResuming is Load for a Server that resumes sessions, if cfg allows it and r has keys.
+func LoadResuming(cfg Config, r Resumption) (*Server, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
 	s := &Server{cfg: cfg}
+	if cfg.ResumeFor > 0 && r.Keys != nil {
+		s.resumption = &r
+	}
 	if err := s.Reload(); err != nil {
 		return nil, err
 	}
 	s.serving = s.baseConfig()
-	s.serving.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) { return s.current.Load().config, nil }
+	s.serving.GetConfigForClient = s.chooseConfig
 	return s, nil
+}
+
+func (s *Server) chooseConfig(*tls.ClientHelloInfo) (*tls.Config, error) {
+	if s.resumption != nil {
+		return s.newResumingConfig(s.current.Load()), nil
+	}
+	return s.current.Load().config, nil
 }
 
 // TLSConfig returns a configuration that stays the same; each handshake gets the newest files through it.
@@ -90,6 +103,12 @@ func (s *Server) Reload() error {
 		}
 	}
 	c.VerifyConnection = next.revoked.verifyConnection
+	if s.resumption != nil {
+		if next.binding, err = s.computeBinding(next); err != nil {
+			return err
+		}
+		c.SessionTicketsDisabled = false
+	}
 	s.current.Store(next)
 	return nil
 }

@@ -60,6 +60,7 @@ func newHandshake(transport net.Conn, config *tls.Config, server bool) *handshak
 func (h *handshake) captureSecrets(config *tls.Config) *tls.Config {
 	config = config.Clone()
 	config.KeyLogWriter = &h.secrets
+	h.carryMasterSecret(config)
 	h.fullSized = config.DynamicRecordSizingDisabled
 	if choose := config.GetConfigForClient; choose != nil {
 		config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
@@ -90,7 +91,7 @@ func (h *handshake) takeOver(agreed *tls.ConnectionState, cache *Cache) (*Conn, 
 		return nil, ObstacleFIPS
 	case !supported:
 		return nil, ObstacleCipher
-	case agreed.DidResume && !s.tls13: // crypto/tls logs no secret then
+	case agreed.DidResume && !s.tls13 && h.secrets.master == nil: // see carryMasterSecret
 		return nil, ObstacleResumed
 	}
 	c := &Conn{transport: h.tap.Conn, cache: cache, suite: s, server: h.server}

@@ -150,3 +150,18 @@ func TestFIPSModeStaysWithCryptoTLS(t *testing.T) {
 		}
 	}
 }
+
+func TestResumedSessionsMoveWithWrappedTickets(t *testing.T) {
+	v := variant{true, aes128TLS12}
+	first := v.newLink()
+	useTickets(first)
+	first.ourConfig.WrapSession, first.ourConfig.UnwrapSession = first.ourConfig.EncryptTicket, first.ourConfig.DecryptTicket
+	checkHandshake(t, first, "")
+	for range 2 { // the second uses the ticket of a resumed session
+		next := v.newLink()
+		next.ourConfig, next.peerConfig = first.ourConfig, first.peerConfig
+		if !checkHandshake(t, next, "").Agreed.DidResume {
+			t.Error("not resumed")
+		}
+	}
+}

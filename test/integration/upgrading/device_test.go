@@ -59,6 +59,9 @@ type device struct {
 func (w *world) dial(g *gateway, t transport) (net.Conn, error) {
 	address := loopback(g.ports[t.listener])
 	config := &tls.Config{RootCAs: w.authority.Pool(), MinVersion: t.version, MaxVersion: t.version}
+	if w.adjustTLS != nil {
+		w.adjustTLS(config)
+	}
 	switch t.listener {
 	case listenerPlain:
 		return net.Dial("tcp", address)

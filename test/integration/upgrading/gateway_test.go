@@ -74,6 +74,9 @@ func (w *world) startGateway(i int, gossip []int, webhook string, r release) *ga
 		values = append(values, loopback(port))
 	}
 	config := fmt.Appendf(nil, configTemplate, append(values, len(gossip))...)
+	if r == current {
+		config = bytes.ReplaceAll(config, []byte("tls: {"), []byte("tls: {resume_for: 1h, "))
+	}
 	if r.unknownConfig != "" {
 		config = regexp.MustCompile(r.unknownConfig).ReplaceAll(config, nil)
 	}

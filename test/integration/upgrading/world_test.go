@@ -7,6 +7,7 @@ package upgrading
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -37,6 +38,8 @@ type world struct {
 	gateways    []*gateway
 	brokers     []*harness.MosquittoServer
 	webhook     receiver
+
+	adjustTLS func(*tls.Config) // of each new device; may be nil
 }
 
 func newWorld(t testing.TB) *world { return newWorldOf(t, current, current, current) }
