@@ -60,6 +60,7 @@ func (all *outcome) add(o *outcome) {
 func (c *counts) add(o counts) {
 	c.Attempts += o.Attempts
 	c.Connects += o.Connects
+	c.Resumed += o.Resumed
 	c.Sent += o.Sent
 	c.Received += o.Received
 	c.Lost += o.Lost

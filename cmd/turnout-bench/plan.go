@@ -49,6 +49,7 @@ type plan struct {
 	Username        string   `json:"username,omitempty"`
 	PasswordFile    string   `json:"password_file,omitempty"`
 	TLS             bool     `json:"tls,omitempty"`
+	Resume          bool     `json:"resume,omitempty"`
 	WebSocket       string   `json:"websocket,omitempty"`
 	SourceAddresses []string `json:"source_addresses,omitempty"`
 	Loops           int      `json:"loops"`
@@ -91,6 +92,8 @@ func (p *plan) check() error {
 		return usageError(fmt.Sprintf("--clients must be 1 to %d", maxClients))
 	case p.Connections < 0:
 		return usageError("--connections must not be negative")
+	case p.Resume && !p.TLS:
+		return usageError("--resume needs --tls")
 	case p.Rate < 0:
 		return usageError("--rate must not be negative")
 	case p.Duration <= 0 || p.Timeout <= 0 || p.ReadyWithin <= 0 || p.Warmup < 0 || p.Ping < 0:

@@ -123,6 +123,9 @@ func (r *result) print(out io.Writer) error {
 	}
 	fmt.Fprintf(w, "sessions\t%d attempts, %d accepted, %d lost, %d open at the end, ready after %.2f s\n",
 		r.Counts.Attempts, r.Counts.Connects, r.Counts.Lost, r.OpenAtEnd, r.ReadySeconds)
+	if r.Plan.Resume {
+		fmt.Fprintf(w, "TLS\t%d of the accepted sessions resumed\n", r.Counts.Resumed)
+	}
 	for _, kind := range slices.Sorted(maps.Keys(r.Errors)) {
 		fmt.Fprintf(w, "failed\t%s %d\n", kind, r.Errors[kind])
 	}

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -39,6 +40,9 @@ type session struct {
 	since   int64   // clock: when what is waited for was due to begin; 0 = nothing is
 	message []byte  // PUBLISH of this client
 	queue   []int64 // due times of messages that wait for the one before
+
+	resuming *tls.Config // with this device's ticket; nil without --resume
+	resumed  bool
 }
 
 // Kinds of failure, as the result counts them.
@@ -103,7 +107,7 @@ func (s *session) connect(index int, since int64) {
 	}
 	s.arm(s.w.l.now)
 	if s.w.tls != nil {
-		s.top = newTLS(&s.conn, s.w.tls, false)
+		s.top = newTLS(&s.conn, s.chooseTLS(), false)
 		s.handshake()
 	} else {
 		s.afterTLS()
@@ -115,11 +119,24 @@ func (s *session) connect(index int, since int64) {
 	}
 }
 
+// chooseTLS gives each session its own cache, so that it offers the ticket of its last connection, as a device does.
+func (s *session) chooseTLS() *tls.Config {
+	if !s.w.Resume {
+		return s.w.tls
+	}
+	if s.resuming == nil {
+		s.resuming = s.w.tls.Clone()
+		s.resuming.ClientSessionCache = tls.NewLRUClientSessionCache(1)
+	}
+	return s.resuming
+}
+
 func (s *session) handshake() {
 	done, err := s.top.(*tlsLayer).resume()
 	switch {
 	case !done:
 	case err == nil:
+		s.resumed = s.w.Resume && s.top.(*tlsLayer).t.ConnectionState().DidResume
 		s.afterTLS()
 	case kindOf(err) == failProtocol:
 		s.fail(failTLS)
@@ -263,6 +280,9 @@ func (s *session) packet(p []byte) {
 		s.stage = stageUp
 		s.disarm()
 		s.w.counts.Connects++
+		if s.resumed {
+			s.w.counts.Resumed++
+		}
 		s.w.m.accepted(s)
 	}
 }

@@ -115,12 +115,12 @@ func (w *tlsWire) Write(p []byte) (int, error) {
 
 func (w *tlsWire) Close() error                     { return nil }
 func (w *tlsWire) LocalAddr() net.Addr              { return nil }
-func (w *tlsWire) RemoteAddr() net.Addr             { return nil }
+func (w *tlsWire) RemoteAddr() net.Addr             { return &net.TCPAddr{} }
 func (w *tlsWire) SetDeadline(time.Time) error      { return nil }
 func (w *tlsWire) SetReadDeadline(time.Time) error  { return nil }
 func (w *tlsWire) SetWriteDeadline(time.Time) error { return nil }
 
-// clientTLS is what a device of the load generator offers: TLS 1.3 with X25519, the server's certificate unverified, no resumption.
+// clientTLS is what a device of the load generator offers: TLS 1.3 with X25519, the server's certificate unverified.
 func clientTLS(serverName string) *tls.Config {
 	return &tls.Config{
 		InsecureSkipVerify: true,

@@ -31,6 +31,7 @@ type muteMode interface {
 type counts struct {
 	Attempts uint64 `json:"attempts"` // connections begun
 	Connects uint64 `json:"connects"` // CONNACKs with success
+	Resumed  uint64 `json:"resumed"`  // of these, after a resumed TLS handshake
 	Sent     uint64 `json:"sent"`     // PUBLISH and PINGREQ
 	Received uint64 `json:"received"` // their answers, or echoes
 	Lost     uint64 `json:"lost"`     // sessions that ended after their CONNACK, not by our doing

@@ -20,12 +20,14 @@ func TestTableOfTheComparison(t *testing.T) {
 	r.add(rowHandshakeCPU, "HAProxy", 300)
 	r.add(rowHandshakeCPU, "Turnout", 150)
 	r.add(rowPlainMemory, "HAProxy", 3.657) // Turnout's is missing: the row cannot be shown
+	r.add(rowHandshakeCPU, bareTLS, 115)
 	r.note("a note")
 	var out strings.Builder
 	r.write(&out)
 	for _, line := range []string{
 		"| CPU time per CONNECT → CONNACK → close | 20.0 µs | 5.0 µs | 0.25 | ≤ 0.75 | 10.0 µs | 0.50 |\n| … per second | 10 900/s (9 000–11 100) | 21 800/s (18 000–22 200) | 2.00 | ≥ 1.15 | – | – |\n",
-		"| CPU time per TLS handshake + CONNECT | 300 µs | 150 µs | 0.50 | ≤ 1 | – | – |\n",
+		"| CPU time per TLS handshake + CONNECT | 300 µs | 150 µs | 0.50 | ≤ 0.55 | – | – |\n",
+		"| 115 µs | 5 µs | 120 µs | 0.40 |\n",
 		"`make compare COMPARE=quick`", "- a note\n",
 	} {
 		if !strings.Contains(out.String(), line) {
@@ -56,15 +58,15 @@ func TestMedianAndGroups(t *testing.T) {
 func TestProxiesGetTheSame(t *testing.T) {
 	nodes := []string{"127.0.0.1:20001", "127.0.0.1:20002"}
 	cert := harness.Certificate{CertFile: "/d/c.crt", KeyFile: "/d/c.key", BothFile: "/d/c.pem"}
-	haproxy, err := render(haproxyTemplate, haproxyValues{2, maxConnections, 20003, 20004, cert.BothFile, nodes})
+	haproxy, err := render(haproxyTemplate, haproxyValues{2, maxConnections, 20003, 20004, cert.BothFile, nodes, 20009})
 	if err != nil {
 		t.Fatal(err)
 	}
-	turnout, err := render(turnoutTemplate, turnoutValues{"gw-1", "/d/data", 20003, 20004, 20005, 20006, 20007, cert, `"127.0.0.1:20007"`, 1, 20008})
+	turnout, err := render(turnoutTemplate, turnoutValues{"gw-1", "/d/data", 20003, 20004, 20005, 20006, 20007, cert, `"127.0.0.1:20007"`, 1, 20008, 20009})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"nbthread 2", "maxconn 9900", "bind 127.0.0.1:20003\n", "bind 127.0.0.1:20004 ssl crt /d/c.pem\n", "server node-0 127.0.0.1:20001\n", "server node-1 127.0.0.1:20002\n"} {
+	for _, want := range []string{"nbthread 2", "maxconn 9900", "bind 127.0.0.1:20003\n", "bind 127.0.0.1:20004 ssl crt /d/c.pem no-tls-tickets\n", "bind 127.0.0.1:20009 ssl crt /d/c.pem\n", "server node-0 127.0.0.1:20001\n", "server node-1 127.0.0.1:20002\n"} {
 		if !strings.Contains(haproxy, want) {
 			t.Errorf("no %q in:\n%s", want, haproxy)
 		}
@@ -105,5 +107,27 @@ func TestPartsAreChosenByName(t *testing.T) {
 func TestMissingProgramsAreNamed(t *testing.T) {
 	if _, err := newWorld(t.Context(), t.TempDir(), quickPlan); err == nil || !strings.Contains(err.Error(), "make build") {
 		t.Errorf("error %v, want the way out", err)
+	}
+}
+
+func TestRowsAreChosenByName(t *testing.T) {
+	p := fullPlan
+	if err := (selection{rows: "idle,tls-resumed", rounds: 2}).applyTo(&p); err != nil {
+		t.Fatal(err)
+	}
+	if got := p.selectWorkloads(listWorkloads()); len(got) != 2 || p.timedRounds != 2 || p.window != fullPlan.window {
+		t.Errorf("%d workloads with %+v", len(got), p)
+	}
+	if (selection{rows: "speed"}).applyTo(&p) == nil {
+		t.Error("an unknown row is taken")
+	}
+}
+
+func TestFullHandshakesDoNotPassAsResumed(t *testing.T) {
+	for resumed, valid := range map[uint64]bool{0: false, 5000 - connectFlight - 1: false, 5000 - connectFlight: true} {
+		r := result{Counts: counts{Connects: 5000, Resumed: resumed}}
+		if err := r.checkResumed(); (err == nil) != valid {
+			t.Errorf("%d of 5000: %v", resumed, err)
+		}
 	}
 }

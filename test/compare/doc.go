@@ -4,7 +4,8 @@
 // Everything is a process of its own, on loopback, with ports found free: the proxy that is measured, turnout-bench as generator, and
 // turnout-bench as two broker nodes behind the proxy. HAProxy runs haproxy.cfg.tmpl: TCP mode, devices kept at their broker by a stick table
 // of client identifiers. Turnout runs turnout.yaml.tmpl: the product's defaults, one gateway, a static broker cluster. Both have the same
-// certificate, and the generator speaks TLS 1.3 with X25519 to both and never resumes a session.
+// certificate, and the generator speaks TLS 1.3 with X25519 to both. It resumes sessions in one row, which fails unless they
+// really resume. floor.go measures the same handshakes in crypto/tls alone.
 //
 // `make compare` runs it in a network namespace of its own when it may, as root on Linux: the host's firewall would take part in every connect. The part
 // ports needs root. It has a further namespace for each proxy, where Linux does not use ports in TIME_WAIT again, as towards remote brokers.

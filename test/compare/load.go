@@ -25,6 +25,20 @@ type result struct {
 	OpenAtEnd  int               `json:"open_at_end"`
 	Errors     map[string]uint64 `json:"errors"`
 	Watched    []watched         `json:"watched"`
+	Counts     counts            `json:"counts"`
+}
+
+type counts struct {
+	Connects uint64 `json:"connects"`
+	Resumed  uint64 `json:"resumed"`
+}
+
+// checkResumed allows one full handshake for each connection in flight. The warm-up has those.
+func (r *result) checkResumed() error {
+	if c := r.Counts; c.Resumed == 0 || c.Connects > c.Resumed+connectFlight {
+		return fmt.Errorf("only %d of %d handshakes resumed", c.Resumed, c.Connects)
+	}
+	return nil
 }
 
 type latency struct {
@@ -39,6 +53,14 @@ type watched struct {
 	RSSReady   float64 `json:"rss_anon_ready"`
 	RSSAfter   float64 `json:"rss_anon_after"`
 	RSSPeak    float64 `json:"rss_anon_peak"`
+}
+
+// p50 is in microseconds.
+func (r *result) p50() float64 {
+	if r.Latency == nil {
+		return 0
+	}
+	return r.Latency.P50
 }
 
 // p99 is in microseconds.

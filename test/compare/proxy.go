@@ -20,14 +20,15 @@ import (
 
 // proxy is a started proxy.
 type proxy struct {
-	name    string
-	process *harness.Process
-	plain   string // host:port for MQTT
-	tls     string // host:port for MQTT over TLS
-	movable string // the same with tls.hand_over; only Turnout has it
-	noRing  string // why Turnout does not use io_uring
-	log     *tail
-	remove  string // directory to remove at the end
+	name     string
+	process  *harness.Process
+	plain    string // host:port for MQTT
+	tls      string // host:port for MQTT over TLS
+	movable  string // the same with tls.hand_over; only Turnout has it
+	resuming string // the same with session tickets
+	noRing   string // why Turnout does not use io_uring
+	log      *tail
+	remove   string // directory to remove at the end
 }
 
 // maxConnections is what HAProxy may have open at once: two descriptors each of the 20 000 of a process.
@@ -86,18 +87,19 @@ type haproxyValues struct {
 	Threads, MaxConnections, Plain, TLS int
 	Certificate                         string
 	Nodes                               []string
+	Resuming                            int // port
 }
 
 func (w *world) startHAProxy(ctx context.Context) (*proxy, error) {
-	ports, err := harness.FreePorts(2)
+	ports, err := harness.FreePorts(3)
 	if err != nil {
 		return nil, err
 	}
-	config, err := render(haproxyTemplate, haproxyValues{w.threads, maxConnections, ports[0], ports[1], w.certificate.BothFile, w.nodes})
+	config, err := render(haproxyTemplate, haproxyValues{w.threads, maxConnections, ports[0], ports[1], w.certificate.BothFile, w.nodes, ports[2]})
 	if err != nil {
 		return nil, err
 	}
-	p := &proxy{name: "HAProxy", plain: loopback(ports[0]), tls: loopback(ports[1]), log: &tail{}}
+	p := &proxy{name: "HAProxy", plain: loopback(ports[0]), tls: loopback(ports[1]), resuming: loopback(ports[2]), log: &tail{}}
 	p.process, err = harness.HAProxyWith(ctx, harness.HAProxyWithOptions{Dir: w.dir, Config: config, Ports: ports, Log: p.log})
 	if err != nil {
 		return nil, p.explain(err)
@@ -111,7 +113,7 @@ type turnoutValues struct {
 	Certificate                   harness.Certificate
 	Join                          string
 	Expect                        int
-	Movable                       int // port
+	Movable, Resuming             int // ports
 }
 
 func (w *world) startTurnout(ctx context.Context) (*proxy, error) {
@@ -144,7 +146,7 @@ func (w *world) startTurnouts(ctx context.Context, n int, settings ...string) (a
 			all = nil
 		}
 	}()
-	const each = 6
+	const each = 7
 	ports, err := harness.FreePorts(each * n)
 	if err != nil {
 		return nil, err
@@ -160,8 +162,9 @@ func (w *world) startTurnouts(ctx context.Context, n int, settings ...string) (a
 			return all, err
 		}
 		p := &proxy{name: "Turnout", plain: loopback(q[0]), tls: loopback(q[1]), movable: loopback(q[5]), log: &tail{}, remove: data}
+		p.resuming = loopback(q[6])
 		text, err := render(turnoutTemplate, turnoutValues{
-			fmt.Sprintf("gw-%d", i+1), filepath.Join(data, "data"), q[0], q[1], q[2], q[3], q[4], w.certificate, strings.Join(join, ", "), n, q[5]})
+			fmt.Sprintf("gw-%d", i+1), filepath.Join(data, "data"), q[0], q[1], q[2], q[3], q[4], w.certificate, strings.Join(join, ", "), n, q[5], q[6]})
 		if err != nil {
 			return all, err
 		}

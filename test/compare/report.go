@@ -43,8 +43,17 @@ var (
 	rowSingleCPU    = &row{"CPU time per round trip of a single session", "µs", 1, "≤ 1"}
 	rowLargeCPU     = &row{"CPU time per round trip with 64 KiB, 50 sessions", "µs", 1, "≤ 1"}
 	rowLarge        = &row{"… per second", "/s", 0, ""}
-	rowHandshakeCPU = &row{"CPU time per TLS handshake + CONNECT", "µs", 0, "≤ 1"}
+	rowHandshakeCPU = &row{"CPU time per TLS handshake + CONNECT", "µs", 0, "≤ 0.55"}
 	rowHandshake    = &row{"… per second", "/s", 0, "≥ 1.2"}
+
+	rowResumedCPU      = &row{"CPU time per resumed TLS handshake + CONNECT", "µs", 0, "≤ 0.6"}
+	rowResumed         = &row{"… per second", "/s", 0, ""}
+	rowTLSPublishCPU   = &row{"CPU time per QoS 1 round trip over TLS, 500 sessions at full speed", "µs", 1, ""}
+	rowTLSPublish      = &row{"… per second", "/s", 0, ""}
+	rowAddedPublish    = &row{"latency added to a direct round trip, median", "µs", 1, ""}
+	rowAddedPublishP99 = &row{"… 99th percentile", "µs", 1, ""}
+	rowAddedConnect    = &row{"latency added to a direct CONNECT, median", "µs", 1, ""}
+	rowAddedConnectP99 = &row{"… 99th percentile", "µs", 1, ""}
 
 	rowOwnCoreCPU        = &row{"own core: CPU time per round trip at full speed", "µs", 1, "≤ 1"}
 	rowOwnCore           = &row{"… per second", "/s", 0, ""}
@@ -56,6 +65,8 @@ var versusRows = []*row{
 	rowPlainMemory, rowTLSMemory, rowMovableTLS, rowPublishCPU, rowPublish, rowPublishP99, rowPartialCPU, rowPartialP99,
 	rowLightCPU, rowLightP99, rowIdleCPU, rowSingleCPU, rowLargeCPU, rowLarge,
 	rowConnectCPU, rowConnect, rowConnectP99, rowNoReuse, rowHandshakeCPU, rowHandshake,
+	rowResumedCPU, rowResumed, rowTLSPublishCPU, rowTLSPublish,
+	rowAddedPublish, rowAddedPublishP99, rowAddedConnect, rowAddedConnectP99,
 	rowOwnCoreCPU, rowOwnCore, rowOwnCorePartialCPU,
 }
 
@@ -103,6 +114,7 @@ func (r *report) write(out io.Writer) {
 	if len(r.values) > 0 {
 		table(out, []string{"figure", "HAProxy", "Turnout", "ratio", "goal", "without io_uring", "ratio"}, r.versus())
 	}
+	r.writeFloors(out)
 	if r.flat != nil {
 		fmt.Fprintf(out, "One gateway with ever more sessions, %d of them busy. CPU is for a million messages.\n\n", busySessions)
 		table(out, []string{"sessions", "memory for each idle one", fmt.Sprintf("%s messages/s", thousands(messageRate)), "as fast as it goes"}, r.flat)
