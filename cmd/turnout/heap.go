@@ -19,6 +19,9 @@ const (
 	quietBytes = 512 << 10
 	// leastUnused is not worth a collection.
 	leastUnused = 1 << 20
+	// stormBytes between two looks are the garbage of about a thousand TLS handshakes.
+	stormBytes = 32 << 20
+	stormGOGC  = 400
 )
 
 // gogcFor is the percentage of the live heap, in bytes, that may be garbage before the collector comes.
@@ -45,6 +48,14 @@ func readHeap(into []metrics.Sample) heapUse {
 	return heapUse{live: live, unused: max(objects, live) - live + into[2].Value.Uint64(), allocated: into[3].Value.Uint64()}
 }
 
+// chooseGOGC lets a small heap use heapSpare during a storm. It would otherwise be collected ten times a second.
+func (h heapUse) chooseGOGC(last heapUse) int {
+	if h.live < heapSpare && h.allocated-last.allocated >= stormBytes {
+		return int(min(stormGOGC, 100*heapSpare/max(h.live, 1)))
+	}
+	return gogcFor(h.live)
+}
+
 // wasteful reports whether a collection is worth it now, while little was allocated since the last look. kept is what the last one left unused: each
 // processor keeps some free memory for itself.
 func (h heapUse) wasteful(last heapUse, kept uint64) bool {
@@ -61,7 +72,7 @@ func boundHeap(ctx context.Context, every time.Duration) {
 	kept := uint64(0)
 	for last := (heapUse{}); ; {
 		now := readHeap(samples)
-		if next := gogcFor(now.live); next != percent { // each change stops the world
+		if next := now.chooseGOGC(last); next != percent { // each change stops the world
 			percent = next
 			debug.SetGCPercent(percent)
 		}

@@ -20,6 +20,15 @@ func TestGOGC(t *testing.T) {
 	}
 }
 
+func TestGOGCInAStorm(t *testing.T) {
+	for live, want := range map[uint64]int{0: stormGOGC, heapSpare / 2: 200, 2 * heapSpare: 50} {
+		now := heapUse{live: live, allocated: stormBytes}
+		if storm, after := now.chooseGOGC(heapUse{}), now.chooseGOGC(now); storm != want || after != gogcFor(live) {
+			t.Errorf("%d bytes: %d in the storm, want %d; %d after it", live, storm, want, after)
+		}
+	}
+}
+
 // gogc is the percentage that the collector goes by now.
 func gogc() int {
 	s := []metrics.Sample{{Name: "/gc/gogc:percent"}}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/proxy/tlsrecord"
@@ -42,6 +43,11 @@ type handshake struct {
 	ready   bool // the socket may be ready again
 	unread  []byte
 	began   bool
+
+	// drained says that the goroutine's last read emptied the socket, so the next one can wait for an event. That does not
+	// hold after peerEnded, because the end of the stream may have shared its event with the last bytes.
+	drained   bool
+	peerEnded atomic.Bool
 }
 
 // StartTLS runs a handshake, in the server's role or the client's, and then calls done on the loop: with what was agreed,
@@ -73,6 +79,7 @@ func (c *Conn) HandshakeBegan() bool { return c.has(fBegan) }
 // signal takes in that the socket may be ready.
 func (h *handshake) signal(c *Conn) {
 	c.flags &^= fDueRead | fDueWrite
+	h.peerEnded.Store(c.has(fEnded | fBroken))
 	if !h.asked {
 		h.begin(c)
 		return
@@ -95,7 +102,6 @@ func (h *handshake) begin(c *Conn) {
 	if h.server && !h.heard(c) {
 		return
 	}
-	c.wantOut() // the goroutine may have to wait for room
 	h.asked = true
 	c.loop.group.recentHandshakes.Add(1)
 	h.slots.take(h)
@@ -232,6 +238,7 @@ func (h *handshake) end(t *tlsStream, err error) {
 		c.flags |= fBegan
 	}
 	late, ousted, rest := h.late, h.ousted, h.unread
+	empty := h.isSocketEmpty() && !h.ready
 	h.mu.Unlock()
 	c.x.handshake = nil
 	c.flags &^= fHandshake
@@ -247,6 +254,9 @@ func (h *handshake) end(t *tlsStream, err error) {
 		return
 	}
 	c.flags |= fCanWrite
+	if empty {
+		c.flags &^= fCanRead
+	}
 	c.x.unread = rest
 	c.x.top, c.x.tls = t, t
 	h.done(h.agreed, nil)
@@ -291,7 +301,7 @@ func (h *handshake) await() error {
 	for !h.ready && !h.closed && !h.late && !h.ousted {
 		h.changed.Wait()
 	}
-	h.ready = false
+	h.ready, h.drained = false, false
 	switch {
 	case h.closed:
 		return net.ErrClosed
@@ -303,6 +313,8 @@ func (h *handshake) await() error {
 	return nil
 }
 
+func (h *handshake) isSocketEmpty() bool { return h.drained && !h.peerEnded.Load() }
+
 func (h *handshake) read(p []byte) (int, error) {
 	if len(h.unread) > 0 {
 		h.mu.Lock()
@@ -313,10 +325,16 @@ func (h *handshake) read(p []byte) (int, error) {
 		h.mu.Unlock()
 		return n, nil
 	}
+	if h.isSocketEmpty() {
+		if err := h.await(); err != nil {
+			return 0, err
+		}
+	}
 	for {
 		n, err := h.socket.recv(p)
 		switch {
 		case n > 0:
+			h.drained = n < len(p) && h.socket.port == nil
 			if !h.began {
 				h.mu.Lock()
 				h.began = true
@@ -340,6 +358,7 @@ func (h *handshake) write(p []byte) (int, error) {
 		n, err := h.socket.send(p[sent:], false)
 		sent += n
 		if err == ErrAgain {
+			h.conn.loop.Post(h.watchForRoom)
 			err = h.await()
 		}
 		if err != nil {
@@ -347,4 +366,11 @@ func (h *handshake) write(p []byte) (int, error) {
 		}
 	}
 	return sent, nil
+}
+
+// watchForRoom runs on the loop, and only once the socket is full. Asking in advance would wake every handshake in vain.
+func (h *handshake) watchForRoom() {
+	if !h.conn.has(fClosed) {
+		h.conn.wantOut()
+	}
 }

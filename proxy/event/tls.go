@@ -115,9 +115,16 @@ func (s *tlsStream) CloseWrite() {
 	s.conn.closeWriteSocket()
 }
 
-// notify sends close_notify, once.
+// notify sends close_notify, once. The caller then ends the stream, so both leave in one segment.
 func (s *tlsStream) notify() {
-	_ = s.tls.CloseWrite() // fails on a broken connection, which is noticed by reading
+	l := s.conn.loop
+	l.gathering = s.conn
+	_ = s.tls.CloseWrite() // this and the write fail on a broken connection, which is noticed by reading
+	l.gathering = nil
+	if len(l.records) > 0 {
+		_ = s.conn.writeSocket(l.records, true)
+		l.records = l.records[:0]
+	}
 }
 
 func (s *tlsStream) HalfCloses() bool { return true }
