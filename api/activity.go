@@ -34,6 +34,8 @@ const minRankingWindow = 100 * time.Millisecond
 func (a *API) registerActivity() {
 	register(a, RoleRead, get("rank-sessions", "/v1/sessions:top",
 		"Rank the live sessions of all gateways by traffic"), a.rankSessions)
+	register(a, RoleRead, get("list-offenders", "/v1/devices:offenders",
+		"List the devices above their limits, the worst first"), a.listOffenders)
 	register(a, RoleRead, get("find-presence", "/v1/devices:presence",
 		"Find out which of several devices are connected"), a.findPresence)
 }

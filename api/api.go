@@ -51,6 +51,8 @@ type Options struct {
 	Series Series
 	// Activity may be nil: then there is no ranking of sessions and no presence of devices.
 	Activity SessionActivity
+	// Offenders may be nil: then there is no list of devices above their limits.
+	Offenders OffenderLister
 	// Alarms may be nil: then no alarms are listed.
 	Alarms Alarms
 	// AlarmHistory may be nil: then questions about past problems fail.

@@ -37,7 +37,7 @@ func (a *API) registerBulk() {
 			"if a line is wrong, nothing is written; no session is closed")
 	in.RequestBody = &huma.RequestBody{
 		Required:    true,
-		Description: "Lines of {key, cluster, pin, pin_strict, blocked}, each at most 8 KiB; batches have up to 1000 lines and 256 KiB",
+		Description: "Lines of {key, cluster, pin, pin_strict, blocked, blocked_until}, each at most 8 KiB; batches have up to 1000 lines and 256 KiB",
 		Content: map[string]*huma.MediaType{
 			ndjson:    {Schema: &huma.Schema{Type: huma.TypeString}},
 			xlsxMedia: {Schema: &huma.Schema{Type: huma.TypeString, Format: "binary"}},
@@ -57,7 +57,7 @@ func (a *API) registerBulk() {
 	register(a, RoleOperate, remove, a.removeDevices)
 
 	out := read("export-devices", "/v1/devices:export", "Export devices as lines of JSON that an import takes; records that change meanwhile may be seen before or after")
-	out.Responses = responses(ndjson, "Lines of {key, cluster, pin, pin_strict, blocked}")
+	out.Responses = responses(ndjson, "Lines of {key, cluster, pin, pin_strict, blocked, blocked_until}")
 	register(a, RoleRead, out, a.exportDevices)
 }
 
@@ -237,6 +237,12 @@ func parseLine(text []byte) (fsm.DeviceChange, *problem) {
 	}
 	change := fsm.DeviceChange{
 		Key: fsm.DeviceKey(d.Key), Cluster: (*fsm.ClusterName)(d.Cluster), Pin: (*fsm.NodeName)(d.Pin), PinStrict: d.PinStrict, Blocked: d.Blocked,
+	}
+	if !d.BlockedUntil.IsZero() {
+		if year := d.BlockedUntil.Year(); d.Blocked == nil || !*d.Blocked || year < 2000 || year > 2100 {
+			return change, unprocessable("line.blocked_until", "needs blocked to be true, and a year from 2000 to 2100")
+		}
+		change.BlockedUntil = fsm.UnixTime(d.BlockedUntil.Unix())
 	}
 	if !change.Key.Valid() {
 		return change, unprocessable("line.key", "must be 1 to 256 bytes of UTF-8")

@@ -179,6 +179,7 @@ func specFrom(in *client.ClusterSpec) fsm.ClusterSpec {
 		}
 	}
 	s.ProxyProtocol, s.ConnectsPerSecond, s.NodeConnectsPerSecond = in.ProxyProtocol, in.ConnectsPerSecond, in.NodeConnectsPerSecond
+	s.DeviceLimits = fsm.DeviceLimits(in.DeviceLimits)
 	s.Sharing = in.Sharing
 	s.NotSticky = in.Sticky != nil && !*in.Sticky
 	s.MaxDevices, s.NewDevicesPerSecond = in.MaxDevices, in.NewDevicesPerSecond
@@ -207,7 +208,8 @@ func specJSON(s *fsm.ClusterSpec) client.ClusterSpec {
 			QoS: &s.Channel.QoS, ExpirySeconds: &s.Channel.ExpirySeconds, MaxBytes: &s.Channel.MaxBytes,
 		},
 		ProxyProtocol: s.ProxyProtocol, ConnectsPerSecond: s.ConnectsPerSecond, NodeConnectsPerSecond: s.NodeConnectsPerSecond,
-		Sticky: &sticky, Sharing: s.Sharing, MaxDevices: s.MaxDevices, NewDevicesPerSecond: s.NewDevicesPerSecond,
+		DeviceLimits: client.DeviceLimits(s.DeviceLimits),
+		Sticky:       &sticky, Sharing: s.Sharing, MaxDevices: s.MaxDevices, NewDevicesPerSecond: s.NewDevicesPerSecond,
 		ReturnsPerSecond: s.ReturnsPerSecond, CarrySessions: s.CarrySessions,
 		Standby: string(s.Standby), StandbyAfterSeconds: s.StandbyAfter, StandbyReturnSeconds: s.StandbyReturn,
 		StandbyWithoutQuorum: s.StandbyWithoutQuorum,

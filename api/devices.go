@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/base64"
 	"net/http"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -155,11 +156,19 @@ type patchDeviceInput struct {
 
 func (a *API) patchDevice(ctx context.Context, in *patchDeviceInput) (*answer[client.WriteResult], error) {
 	b := &in.Body
+	var blockEnd fsm.UnixTime
+	if b.BlockSeconds > 0 {
+		if b.Blocked == nil || !*b.Blocked {
+			return nil, unprocessable("body.block_seconds", "needs blocked to be true")
+		}
+		blockEnd = fsm.UnixTime(time.Now().Unix()) + fsm.UnixTime(b.BlockSeconds) + 1 // never shorter than asked
+	}
 	if b.Cluster == nil && b.Pin == nil && b.PinStrict == nil && b.Blocked == nil && b.Close == nil {
 		return nil, unprocessable("body", "must have at least one field to change")
 	}
 	return a.changeDevice(ctx, &in.DevicePath, &in.CreateParams, in.ChangeParams, fsm.DeviceChange{
 		Cluster: (*fsm.ClusterName)(b.Cluster), Pin: (*fsm.NodeName)(b.Pin), PinStrict: b.PinStrict, Blocked: b.Blocked,
+		BlockedUntil: blockEnd,
 	}, b.Close)
 }
 
@@ -231,11 +240,19 @@ func (a *API) deleteDevice(ctx context.Context, in *deleteDeviceInput) (*answer[
 	return a.change(ctx, &fsm.RemoveDevices{Keys: []fsm.DeviceKey{key}, IfVersion: want}, in.ChangeParams, old.Version, want != nil)
 }
 
+// findBlockEnd returns the zero time unless the device has a timed block.
+func findBlockEnd(d *fsm.Device) time.Time {
+	if d.BlockedUntil == 0 {
+		return time.Time{}
+	}
+	return time.Unix(int64(d.BlockedUntil), 0).UTC()
+}
+
 func deviceJSON(topo *fsm.Topology, d fsm.Device) client.Device {
 	c := topo.ClusterByID(d.Cluster)
 	out := client.Device{
 		Key: string(d.Key), Origin: d.Origin.String(), PinStrict: d.PinStrict, Blocked: d.Blocked, Version: d.Version,
-		Pin: NodeRef(c, d.Pin), Binding: NodeRef(c, d.Binding),
+		Pin: NodeRef(c, d.Pin), Binding: NodeRef(c, d.Binding), BlockedUntil: findBlockEnd(&d),
 	}
 	if c != nil {
 		out.Cluster = string(c.Name)

@@ -69,7 +69,7 @@ type exportLine struct {
 // set fills in what an operator can say of a device. A pin whose node is gone is no pin any more.
 func (l *exportLine) set(topo *fsm.Topology, d *fsm.Device) {
 	l.cluster, l.strict, l.blocked = "", d.PinStrict, d.Blocked
-	l.DeviceLine = client.DeviceLine{Key: string(d.Key), Cluster: &l.cluster, Blocked: &l.blocked}
+	l.DeviceLine = client.DeviceLine{Key: string(d.Key), Cluster: &l.cluster, Blocked: &l.blocked, BlockedUntil: findBlockEnd(d)}
 	c := topo.ClusterByID(d.Cluster)
 	if c == nil {
 		return

@@ -176,7 +176,7 @@ func (f *fleetPlan) addRules() {
 		}
 	}
 	for _, r := range sent {
-		f.rules = append(append(f.rules, ahead[r.Name]...), ruleFrom(&r))
+		f.rules = append(append(f.rules, ahead[r.Name]...), mergeRule(f.before.Rules, r, f.revision))
 		delete(ahead, r.Name)
 	}
 	if f.rules = append(f.rules, kept...); len(f.rules)+len(f.before.Rules.List()) == 0 {
@@ -288,7 +288,7 @@ func (f *fleetPlan) locateError(step fleetStep, e *fsm.Error) client.FieldError 
 // locateRule returns the place in the document of a planned rule.
 func (f *fleetPlan) locateRule(i int) string {
 	for at, r := range slices.Backward(f.in.Body.Rules) {
-		if ruleFrom(&r) == f.rules[i] {
+		if mergeRule(f.before.Rules, r, f.revision) == f.rules[i] {
 			return fmt.Sprintf("body.rules[%d]", at)
 		}
 	}

@@ -37,6 +37,12 @@ func findLatestRevision(value []byte, t reflect.Type) int {
 		t = t.Elem()
 	}
 	latest := 1
+	var items []json.RawMessage
+	if t.Kind() == reflect.Slice && json.Unmarshal(value, &items) == nil {
+		for _, item := range items {
+			latest = max(latest, findLatestRevision(item, t.Elem()))
+		}
+	}
 	var members map[string]json.RawMessage
 	if t.Kind() != reflect.Struct || json.Unmarshal(value, &members) != nil {
 		return latest

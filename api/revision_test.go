@@ -32,6 +32,7 @@ var replaceable = map[string]struct {
 		replication load_percent channel kind url credential topic qos expiry_seconds max_bytes tls server_name ca insecure
 		proxy_protocol connects_per_second node_connects_per_second sticky max_devices new_devices_per_second`,
 		`{"driver":"static","addresses":{"e1":"h:1"},"management_ca":"env:CA","return_home":false,"returns_per_second":7,
+		"device_limits":{"mode":"report"},
 		"carry_sessions":true,"device_subscriptions":["to/{key}"],"tls":{"cert":"env:CERT","key":"env:KEY","hand_over":true},
 		"channel":{"kind":"mqtt","url":"mqtts://h:1","ca":"env:CA","reply_topic":"r/{key}","reply_credential":"env:R"},
 		"sharing":"shared","standby":"west","standby_after_seconds":20,"standby_return_seconds":30,"standby_without_quorum":true}`,
@@ -44,8 +45,8 @@ var replaceable = map[string]struct {
 		client.SharedTopicSpec{}, "clusters credential", `{"clusters":["west"],"credential":"env:SHARE"}`,
 	},
 	"/v1/devices/{key}": {client.DevicePut{}, "cluster pin pin_strict blocked close mode per_second", `{"cluster":"west"}`},
-	"/v1/rules/{rule}":  {client.Rule{}, firstRuleFields, `{"cluster":"west"}`},
-	"/v1/rules":         {client.RuleList{}, "items " + firstRuleFields + " version", `{"items":[{"name":"a","cluster":"west"}]}`},
+	"/v1/rules/{rule}":  {client.Rule{}, firstRuleFields, `{"device_limits":{"mode":"report"},"cluster":"west"}`},
+	"/v1/rules":         {client.RuleList{}, "items " + firstRuleFields + " version", `{"items":[{"name":"a","device_limits":{"mode":"report"},"cluster":"west"}]}`},
 }
 
 // dropLaterFields removes from a JSON value what a client of a revision does not know, and returns the names of the

@@ -53,6 +53,7 @@ type ForceParam struct {
 }
 
 type putRuleInput struct {
+	RevisionParams
 	RulePath
 	CreateParams
 	WriteParams
@@ -73,11 +74,12 @@ func (a *API) putRule(ctx context.Context, in *putRuleInput) (*answer[client.Wri
 		return nil, unprocessable("body.name", "must be the name in the path, or missing")
 	}
 	in.Body.Name = in.Rule
-	cmd := &fsm.PutRule{Rule: ruleFrom(&in.Body), IfVersion: want, Place: fsm.RulePlace{Before: fsm.RuleName(in.Before), After: fsm.RuleName(in.After), Position: in.Position}}
+	revision := knownRevision[client.Rule](ctx, in.RevisionParams)
+	old := a.readRulesToMerge(ctx, revision)
+	cmd := &fsm.PutRule{Rule: mergeRule(old, in.Body, revision), IfVersion: want, Place: fsm.RulePlace{Before: fsm.RuleName(in.Before), After: fsm.RuleName(in.After), Position: in.Position}}
 	if err := cmd.Validate(); err != nil {
 		return nil, err
 	}
-	old := a.tables.Topology().Rules
 	if next, ok := cmd.Preview(old); ok && !in.Force {
 		if p := a.refuseHidden(old.List(), next, func(int) string { return "body" }); p != nil {
 			return nil, p
@@ -110,6 +112,7 @@ func (a *API) deleteRule(ctx context.Context, in *deleteRuleInput) (*answer[clie
 }
 
 type replaceRulesInput struct {
+	RevisionParams
 	MatchParams
 	WriteParams
 	ForceParam
@@ -123,8 +126,10 @@ func (a *API) replaceRules(ctx context.Context, in *replaceRulesInput) (*answer[
 		return nil, p
 	}
 	cmd := &fsm.ReplaceRules{Rules: make([]fsm.Rule, len(in.Body.Items)), IfVersion: want}
+	revision := knownRevision[client.RuleList](ctx, in.RevisionParams)
+	old := a.readRulesToMerge(ctx, revision)
 	for i := range in.Body.Items {
-		cmd.Rules[i] = ruleFrom(&in.Body.Items[i])
+		cmd.Rules[i] = mergeRule(old, in.Body.Items[i], revision)
 	}
 	if err := cmd.Validate(); err != nil {
 		return nil, err
@@ -251,11 +256,29 @@ func compareRules(old, next []fsm.Rule) client.RuleChanges {
 // protocols are the protocol levels by the names of the versions.
 var protocols = map[string]uint8{"3.1": 3, "3.1.1": 4, "5.0": 5}
 
+// readRulesToMerge returns the stored rules. For an older client it catches up first, so that mergeRule does not write
+// outdated values back.
+func (a *API) readRulesToMerge(ctx context.Context, revision int) *fsm.Rules {
+	if revision < client.Revision {
+		a.catchUpBriefly(ctx)
+	}
+	return a.tables.Topology().Rules
+}
+
+// mergeRule is ruleFrom that keeps the stored fields which a client of this revision cannot know.
+func mergeRule(stored *fsm.Rules, sent client.Rule, revision int) fsm.Rule {
+	if i := stored.Find(fsm.RuleName(sent.Name)); i >= 0 {
+		sent = keepLaterFields(sent, ruleJSON(&stored.Items[i]), revision)
+	}
+	return ruleFrom(&sent)
+}
+
 // ruleFrom turns a rule of a request into one of the tables. A rule without an action leads to its cluster.
 func ruleFrom(in *client.Rule) fsm.Rule {
 	m := &in.Match
 	return fsm.Rule{
 		Name: fsm.RuleName(in.Name), Action: cmp.Or(in.Action, fsm.RuleCluster), Cluster: fsm.ClusterName(in.Cluster), Node: fsm.NodeName(in.Node),
+		DeviceLimits: fsm.DeviceLimits(in.DeviceLimits),
 		Match: fsm.RuleMatch{
 			ClientID: m.ClientID, Username: m.Username, Key: m.Key, CommonName: m.CertificateCN, ServerName: m.ServerName, Listener: m.Listener, Source: m.Source,
 			Protocol: protocols[m.Protocol],
@@ -268,6 +291,7 @@ func ruleJSON(r *fsm.Rule) client.Rule {
 	m := &r.Match
 	out := client.Rule{
 		Name: string(r.Name), Action: r.Action, Cluster: string(r.Cluster), Node: string(r.Node), Version: r.Version,
+		DeviceLimits: client.DeviceLimits(r.DeviceLimits),
 		Match: client.RuleMatch{
 			ClientID: m.ClientID, Username: m.Username, Key: m.Key, CertificateCN: m.CommonName, ServerName: m.ServerName, Listener: m.Listener, Source: m.Source,
 		},

@@ -57,7 +57,7 @@ func (s scope) narrowDevice(topo *fsm.Topology, d fsm.Device) (fsm.Device, bool)
 		if home.Tenant.Known() && s.allowsID(topo, home.Cluster) {
 			return fsm.Device{
 				Key: d.Key, Cluster: home.Cluster, Binding: home.Node, Tenant: home.Tenant, Origin: fsm.OriginPlaced,
-				Blocked: d.Blocked, Seen: d.Seen, Version: d.Version,
+				Blocked: d.Blocked, BlockedUntil: d.BlockedUntil, Seen: d.Seen, Version: d.Version,
 			}, true
 		}
 	}

@@ -50,7 +50,7 @@ func (a *API) getOwnDevice(ctx context.Context, in *DevicePath) (*answer[client.
 }
 
 func (a *API) blockOwnDevice(ctx context.Context, in *patchDeviceInput) (*answer[client.WriteResult], error) {
-	if b := in.Body; b.Blocked == nil || b != (client.DevicePatch{Blocked: b.Blocked, Close: b.Close}) {
+	if b := in.Body; b.Blocked == nil || b != (client.DevicePatch{Blocked: b.Blocked, BlockSeconds: b.BlockSeconds, Close: b.Close}) {
 		return nil, refuseLimited("change more of a device than its block")
 	}
 	key, p := in.key()

@@ -16,6 +16,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/internal/channel"
 	"github.com/turnout-mqtt/turnout/node/internal/duty"
 	"github.com/turnout-mqtt/turnout/node/internal/legacy"
+	"github.com/turnout-mqtt/turnout/node/internal/offenders"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/internal/tracing"
 	"github.com/turnout-mqtt/turnout/node/moves"
@@ -163,6 +164,7 @@ func (n *Node) buildFleet(_ Options, mux rpc.Mux) error {
 		Meter: traffic.NewMeter(traffic.ReadTable(n.gateway.SessionTable())),
 	})
 	n.locator = n.fleet.Locator()
+	n.offenders = offenders.New(&rpc.Gateways{Tables: n.tables, Asker: n.peer}, n.gateway.Guards(), mux)
 	n.assessor = n.newAssessor()
 	n.moves = moves.New(moves.Options{
 		Tables: n.tables, Proposer: n.peer, Fleet: n.fleet, Barrier: n.peer.Barrier, Probe: n.gateway.ProbeNode,
@@ -203,6 +205,7 @@ func (n *Node) buildAPI(o Options, mux rpc.Mux) (err error) {
 		ShareTrial:     shareTrial{n.newTrial()},
 		Tracer:         tracing.New(&rpc.Gateways{Tables: n.tables, Asker: n.peer}, n.gateway.Traces(), mux),
 		AlarmHistory:   n.history,
+		Offenders:      n.offenders,
 		SharedTopics:   n.sharing,
 		StoredSessions: storedSessions{commander: n.commander, tables: n.tables, locator: n.locator},
 	})

@@ -26,6 +26,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/internal/history"
 	"github.com/turnout-mqtt/turnout/node/internal/legacy"
 	"github.com/turnout-mqtt/turnout/node/internal/locator"
+	"github.com/turnout-mqtt/turnout/node/internal/offenders"
 	"github.com/turnout-mqtt/turnout/node/internal/sharing"
 	"github.com/turnout-mqtt/turnout/node/internal/tickets"
 	"github.com/turnout-mqtt/turnout/node/ledger"
@@ -95,6 +96,7 @@ type Node struct {
 	brokers   brokerList
 	backups   *duty.Backups
 	expiry    *duty.Expiry
+	offenders *offenders.Service
 	moves     *moves.Moves
 	assessor  *assess.Assessor
 	fence     *ledger.Fence
@@ -188,6 +190,9 @@ func (n *Node) openListeners(ctx context.Context) (context.Context, error) {
 	}
 	n.wg.Go(func() { n.expiry.WatchDays(duties) })
 	n.wg.Go(func() { n.peer.RunWhileLeader(duties, n.expiry.Lead) })
+	blocks := &duty.Blocks{Tables: n.tables, Proposer: n.peer, Logger: n.partLogger("blocks")}
+	n.wg.Go(func() { n.peer.RunWhileLeader(duties, blocks.Lead) })
+	n.wg.Go(func() { n.offenders.WatchFights(duties, n.peer.ID(), n.alarmSetter(peer.AlarmClientIDConflict)) })
 	n.wg.Go(func() { n.gateway.Monitor().Run(duties) })
 	judge := &outage.Judge{
 		Tables: n.tables, Propose: n.peer.Propose, AskSelf: n.gateway.Monitor().Answer, AskAll: n.fleet.GatherEvidence,

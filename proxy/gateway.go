@@ -80,6 +80,7 @@ type Gateway struct {
 	retries     *budget.Retries
 	admission   *budget.Admission
 	ticketKeys  listenertls.TicketKeys
+	guards      DeviceGuards
 	brokers     *dial.Brokers
 	sessions    *session.Table
 	carrier     *carry.Carrier
@@ -182,6 +183,7 @@ func New(cfg Config, o Options) (*Gateway, error) {
 	g.newDevices = budget.LimitNewDevices(o.Tables.DevicesIn)
 	g.loads, g.registry = &clusterLoads{full: g.newDevices.Full}, o.Registry
 	g.sessions = session.NewTable(g.sessionEnded)
+	g.guards = newGuards(g)
 	g.traces.AttachSessions = g.attachSessions
 	g.sessions.NoteLeft = g.noteLeft
 	g.seen = newSeenWriter(o.Tables, g.sessions, o.Proposer, o.Logger, m.seen)
@@ -228,6 +230,7 @@ func (g *Gateway) Open(ctx context.Context) error {
 		g.loops = append(g.loops, newLoopState(g, loop))
 	}
 	g.views.get()
+	g.guards.limits.Refresh(ctx) // before sessions arrive from a previous process
 	for _, l := range g.listeners {
 		if err := l.listen(ctx, g); err != nil {
 			for _, l := range g.listeners {
@@ -245,6 +248,8 @@ func (g *Gateway) Open(ctx context.Context) error {
 	g.background.Go(func() { g.seen.run(g.writing) })
 	g.background.Go(func() { g.seen.follow(g.ctx) })
 	g.background.Go(func() { g.keepFingerprints(g.ctx) })
+	g.background.Go(func() { g.guards.limits.Run(g.ctx) })
+	g.background.Go(func() { g.guards.Offenders.LogEpisodes(g.ctx, g.log) })
 	g.background.Go(func() { g.evictions.Run(g.ctx) })
 	g.notes.writer.Go(g.keepConnectionLog)
 	g.background.Go(func() { g.steady.Run(g.ctx) })

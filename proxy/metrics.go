@@ -173,6 +173,7 @@ func (g *Gateway) registerGauges(r prometheus.Registerer) error {
 		newSessionCollector(g.sessions, g.views),
 		newTrafficCollector(g.traffic, g.views),
 		newCertCollector(g),
+		g.guards.Offenders.Excess,
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "turnout_sessions_limit", Help: "Most devices that may be connected at a time.",
 		}, func() float64 { return float64(g.cfg.MaxSessions) }),

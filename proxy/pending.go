@@ -77,6 +77,7 @@ type pendingConn struct {
 	admitted   bool   // Admission.Leave is due
 	index      uint64 // Raft index that the tables had reached when the record was read
 	decision   route.Decision
+	limits     pendingLimits
 
 	tried       int  // candidates tried or skipped
 	postponed   int  // candidates moved to the end of the list
@@ -164,6 +165,8 @@ func (p *pendingConn) expired() {
 		p.finish(p.result)
 	case p.stage == stageRecord:
 		p.handOver()
+	case p.limits.held:
+		p.releaseConnect()
 	case p.waiting:
 		p.stopWaiting()
 	case p.asking:
@@ -293,6 +296,9 @@ func (p *pendingConn) logEnd(res result) {
 // done counts the result and gives back what the connection used. The connection itself is closed, or belongs to the relay. The value is reused, so
 // done also releases its larger buffers.
 func (p *pendingConn) done(res result) {
+	if p.stage != stageLinger {
+		p.settleLimits(res)
+	}
 	p.stage = stageDone
 	p.in, p.packet, p.early, p.lastRefusal = nil, nil, nil, nil
 	p.memory.release()

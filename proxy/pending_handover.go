@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/internal/limit"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
 	"github.com/turnout-mqtt/turnout/proxy/session"
 )
@@ -59,6 +60,7 @@ func (p *pendingConn) handOver() {
 		s.SetMirror(traceMirror{traced, s})
 	}
 	g.TraceSession(s) // a trace may have started before the table listed the session
+	g.guards.limits.Attach(s, limit.Debts{})
 	s.Start(early, u.answer)
 	g.evictions.Added(s)
 	ls.sessionBegan(s)

@@ -17,6 +17,9 @@ const maxShownID = session.MaxClientID
 func (p *pendingConn) route(c *mqtt.Connect) bool {
 	g := p.g
 	if !p.admitted { // otherwise it has waited for the view
+		if !p.guardGatewayRates(c) {
+			return false
+		}
 		if reached := g.admission.Admit(p.ls.loop.Now(), p.deviceAddr().Addr(), uint32(p.listener.cfg.ConnectsPerSource)); reached != "" {
 			p.refuse(result(reached))
 			return false
@@ -67,6 +70,9 @@ func (p *pendingConn) route(c *mqtt.Connect) bool {
 		p.refuse(result(r))
 		return false
 	}
+	if !p.applyDeviceLimits(v.Topology, c) {
+		return false
+	}
 	if chosen && v.Topology.Settings.Unknown.NeedsLoads() {
 		g.loads.placed(&req, p.decision.Cluster.ID)
 	}
@@ -76,6 +82,9 @@ func (p *pendingConn) route(c *mqtt.Connect) bool {
 // readRecord completes a request with the facts of the connection and with the record of its tenant.
 func (p *pendingConn) readRecord(v *route.View, req *route.Request, c *mqtt.Connect, key []byte) {
 	req.Device, req.Found = p.g.tables.Lookup(key)
+	if req.Device.Blocked && req.Device.BlockIsOver(fsm.UnixTime(p.ls.loop.Now().Unix())) {
+		req.Device.Blocked = false
+	}
 	p.ls.facts.Describe(c, key, certificateOf(p.tls), p.origin())
 	req.Facts = &p.ls.facts
 	p.tenant = v.FindTenant(req)

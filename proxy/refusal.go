@@ -21,7 +21,8 @@ func refusalOf(reason result) mqtt.Refusal {
 		return mqtt.RefuseClientID // 0x85, 2
 	case result(budget.TooManySessions), result(route.RegistryLater), resultMemory:
 		return mqtt.RefuseBusy // 0x89, 3
-	case result(budget.GatewayRate), result(budget.SourceRate), result(budget.ClusterRate), result(budget.NodeRate):
+	case result(budget.GatewayRate), result(budget.SourceRate), result(budget.ClusterRate), result(budget.NodeRate),
+		result(budget.DeviceRate):
 		return mqtt.RefuseConnectRate // 0x9F, 3
 	case result(route.NotReady), result(route.NoCluster), result(route.NoNode), result(route.PinGone), result(route.RegistryFailed), resultUnavailable:
 		return mqtt.RefuseServerUnavailable // 0x88, 3
@@ -46,6 +47,7 @@ func (p *pendingConn) refuseWith(packet []byte, res result) {
 
 // linger ends the gateway's stream to the device and reads on for a moment, so that the last packet arrives.
 func (p *pendingConn) linger(res result) {
+	p.settleLimits(res)
 	p.dev.CloseWrite()
 	p.stage, p.result, p.early = stageLinger, res, nil
 	p.ls.loop.Arm(&p.timer, p.ls.loop.Now().Add(p.g.lingerTime))

@@ -28,6 +28,7 @@ func TestEveryRefusalHasItsCode(t *testing.T) {
 		result(budget.SourceRate):      {0x9F, 3},
 		result(budget.ClusterRate):     {0x9F, 3},
 		result(budget.NodeRate):        {0x9F, 3},
+		result(budget.DeviceRate):      {0x9F, 3},
 	}
 	for reason, want := range rows {
 		r := refusalOf(reason)

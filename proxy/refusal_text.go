@@ -28,6 +28,7 @@ var refusalTexts = map[result]string{
 	result(budget.SourceRate):      "more devices connect from this address than connects_per_source of the listener allows",
 	result(budget.ClusterRate):     "more devices connect than the limit of the cluster allows",
 	result(budget.NodeRate):        "more devices connect than the limit for each node of the cluster allows",
+	result(budget.DeviceRate):      "the device connects too often",
 
 	result(route.Blocked):         "an operator blocked the device; turnout device unblock lets it connect again",
 	result(route.RuleRefuses):     "a routing rule refuses the device; turnout device route names the rule",

@@ -119,6 +119,7 @@ func (g *Gateway) sessionEnded(s *session.Session, st relay.Stats, ending *sessi
 func (g *Gateway) noteLeft(s *session.Session, st relay.Stats, ending *session.Ending) string {
 	reason := nameEndReason(st)
 	g.reportEnd(s, st, ending)
+	g.guards.noteLeft(s, st.Cause, ending)
 	g.noteEnd(s, reason, st.Cause, ending)
 	return reason
 }

@@ -95,7 +95,7 @@ func (g *Gateway) exposeParts() *handover.Gateway {
 	writers := g.listWriters()
 	return &handover.Gateway{
 		Listeners: describeListeners(g.cfg.Listeners), Tables: g.tables, Sessions: g.sessions, Admission: g.admission,
-		Evictions: g.evictions, Carrier: g.carrier, Log: g.connections, Rules: g.rules,
+		Evictions: g.evictions, Carrier: g.carrier, Log: g.connections, Rules: g.rules, Limits: g.guards.limits,
 		Hurry: g.hurryPending, Tally: g.traffic.cluster,
 		Events: func() (events *event.Group) {
 			g.whileOpen(func() { events = g.events })

@@ -16,6 +16,8 @@ type Rule struct {
 	Cluster string    `json:"cluster,omitempty" yaml:"cluster" doc:"Name of the broker cluster that the devices belong to"`
 	Node    string    `json:"node,omitempty" yaml:"node" doc:"Name of a node of that cluster; while it is down, draining or gone, the others take its devices"`
 	Version uint64    `json:"version,omitempty" yaml:"version" doc:"For If-Match; ignored in a request"`
+
+	DeviceLimits DeviceLimits `json:"device_limits,omitzero" yaml:"device_limits" since:"4" doc:"Limits for each device that the rule matches; they override those of its cluster"`
 }
 
 // RuleMatch has the conditions of a rule. Texts are compared as they are; * stands for any text, and /.../ is a regular expression (RE2) for a part of the value.

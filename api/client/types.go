@@ -26,6 +26,8 @@ type ClusterSpec struct {
 	ConnectsPerSecond     uint32 `json:"connects_per_second,omitempty" doc:"CONNECTs that reach the cluster in a second, from all gateways together, 1 to 1000000; 0 or left out: no bound"`
 	NodeConnectsPerSecond uint32 `json:"node_connects_per_second,omitempty" doc:"The same for each of its nodes"`
 
+	DeviceLimits DeviceLimits `json:"device_limits,omitzero" since:"4" doc:"Limits for each device of the cluster"`
+
 	Sharing             string `json:"sharing,omitempty" since:"3" doc:"shared: the nodes share messages and sessions. separate: each is a broker of its own. Left out: by the driver"`
 	Sticky              *bool  `json:"sticky,omitempty" doc:"Devices are recorded and return to their node; false, for brokers that share all sessions: the consistent hash decides each time and nothing is written. Left out: true"`
 	MaxDevices          uint32 `json:"max_devices,omitempty" doc:"Devices in this cluster from which on new ones are served but not recorded; 0 or left out: no bound"`
@@ -188,6 +190,8 @@ type Device struct {
 	Enforce *CloseOrder  `json:"enforce,omitempty" doc:"What the last change asked for sessions that it puts in the wrong place; missing for next_connect"`
 	Shared  *SharedKey   `json:"shared,omitempty" doc:"Set if devices that routing rules tell apart from this one use its key too"`
 	Moves   *DeviceMoves `json:"moves,omitempty" doc:"The moves that took the device; not in lists of devices"`
+
+	BlockedUntil time.Time `json:"blocked_until,omitzero" doc:"When the block ends; missing if it has no end"`
 }
 
 // SharedKey lists the other tenants of a device key.
@@ -235,6 +239,8 @@ type DevicePatch struct {
 	PinStrict *bool   `json:"pin_strict,omitempty"`
 	Blocked   *bool   `json:"blocked,omitempty"`
 
+	BlockSeconds uint32 `json:"block_seconds,omitempty" maximum:"31536000" doc:"With blocked true: the block ends after so many seconds; 0 or left out: never"`
+
 	Close *CloseOrder `json:"close,omitempty" doc:"For sessions that are in the wrong place then; alone it orders this for the record as it is; left out: next_connect"`
 }
 
@@ -246,6 +252,8 @@ type DeviceLine struct {
 	Pin       *string `json:"pin,omitempty"`
 	PinStrict *bool   `json:"pin_strict,omitempty"`
 	Blocked   *bool   `json:"blocked,omitempty"`
+	// BlockedUntil ends the block. It needs Blocked to be true.
+	BlockedUntil time.Time `json:"blocked_until,omitzero"`
 }
 
 // ListProblem is what is wrong with one value of a device list.

@@ -101,7 +101,8 @@ func dropUnknownMembers(text []byte) (rest []byte, dropped []string) {
 		if dec.Decode(&value) != nil {
 			return text, nil
 		}
-		if !isHeading(name) && guessColumn(name, present) == "" && !bytes.HasPrefix(value, []byte("{")) {
+		known := isHeading(name) || name == "blocked_until"
+		if !known && guessColumn(name, present) == "" && !bytes.HasPrefix(value, []byte("{")) {
 			dropped = append(dropped, name)
 			continue
 		}

@@ -30,6 +30,9 @@ func NewWriter(w io.Writer, separator rune) (*Writer, error) {
 
 // Write adds a device.
 func (w *Writer) Write(d client.DeviceLine) error {
+	if !d.BlockedUntil.IsZero() {
+		d.Blocked = nil // there is no column for the end, and an import must not make the block permanent
+	}
 	text := func(s *string) string {
 		if s == nil {
 			return ""

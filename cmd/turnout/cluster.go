@@ -29,6 +29,7 @@ type clusterFlags struct {
 	upstream                         upstreamFlags
 	newcomers                        newcomerFlags
 	returns                          returnFlags
+	limits                           deviceLimitFlags
 	standby                          standbyFlags
 }
 
@@ -137,6 +138,7 @@ func addClusterFlags(c *cobra.Command) *clusterFlags {
 	k.upstream.add(c)
 	k.newcomers.add(c)
 	k.returns.add(c)
+	k.limits.add(c, "no limit")
 	k.standby.add(c)
 	return k
 }
@@ -182,6 +184,7 @@ func (k *clusterFlags) layOver(spec *client.ClusterSpec, changed func(string) bo
 	}
 	k.newcomers.layOver(spec, changed)
 	k.returns.layOver(spec, changed)
+	k.limits.layOver(&spec.DeviceLimits, changed)
 	if err := k.standby.layOver(spec, changed); err != nil {
 		return err
 	}
@@ -270,6 +273,7 @@ func clusterFields(c client.Cluster) []field {
 	}
 	fields = append(fields, upstreamFields(s)...)
 	fields = append(append(fields, newcomerFields(s)...), returnFields(s)...)
+	fields = append(fields, listLimitFields(s.DeviceLimits)...)
 	fields = append(fields, standbyFields(c)...)
 	if c.Trouble != "" {
 		fields = append(fields, field{"problem", c.Trouble})

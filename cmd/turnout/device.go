@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -16,7 +17,7 @@ func (a *app) deviceCommand() *cobra.Command {
 	g := group("device", "Assign, block and list devices, and send them commands",
 		a.deviceAssign(), a.deviceBlock("block", "Refuse a device", true), a.deviceBlock("unblock", "Let a blocked device connect again", false),
 		a.devicePin(), a.deviceGet(), a.deviceRoute(), a.deviceLog(), a.deviceTrace(), a.deviceList(), a.deviceRemove(),
-		a.deviceImport(), a.deviceExport(), a.deviceCommandVerb())
+		a.deviceImport(), a.deviceExport(), a.deviceCommandVerb(), a.deviceOffenders())
 	g.Long = "Assign, block and list devices, and send them commands. KEY is the device key, 1 to 256 bytes of UTF-8."
 	return g
 }
@@ -54,8 +55,10 @@ func (a *app) deviceAssign() *cobra.Command {
 func (a *app) deviceBlock(verb, short string, blocked bool) *cobra.Command {
 	c := &cobra.Command{Use: verb + " KEY", Short: short, Args: cobra.ExactArgs(1)}
 	k := &closeFlags{}
+	var length time.Duration
 	if blocked {
 		k = addCloseFlags(c)
+		c.Flags().DurationVar(&length, "for", 0, "end the block after this `DURATION`, such as 30m or 48h")
 	}
 	s := a.addSelection(c, cobra.NoArgs)
 	w := addChangeFlags(c, "")
@@ -66,8 +69,11 @@ func (a *app) deviceBlock(verb, short string, blocked bool) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if c.Flags().Changed("for") && (length < time.Second || length > 365*24*time.Hour) {
+			return usageError("--for must be from 1s to 8760h; leave it out for a block without an end")
+		}
 		if s.many() {
-			return a.blockMany(ctx, cl, s, blocked, order, w)
+			return a.blockMany(ctx, cl, s, blocked, length, order, w)
 		}
 		var version uint64
 		if !blocked { // a mistyped key must not make a record and leave the device blocked
@@ -79,9 +85,13 @@ func (a *app) deviceBlock(verb, short string, blocked bool) *cobra.Command {
 		}
 		known := !blocked || a.hasRecord(ctx, cl, args[0])
 		done := fmt.Sprintf("device %s %sed", cell(args[0]), verb)
+		if length > 0 {
+			done += " for " + length.String()
+		}
+		patch := client.DevicePatch{Blocked: &blocked, BlockSeconds: uint32(length.Seconds()), Close: order}
 		err = a.runWrite(ctx, w, done, func(o client.WriteOptions) (client.WriteResult, error) {
 			o.IfMatch = version
-			return cl.PatchDevice(ctx, args[0], client.DevicePatch{Blocked: &blocked, Close: order}, o)
+			return cl.PatchDevice(ctx, args[0], patch, o)
 		})
 		if err != nil || !blocked || w.dry {
 			return err
@@ -103,7 +113,7 @@ func (a *app) deviceGet() *cobra.Command {
 		}
 		fields := []field{
 			{"key", d.Key}, {"cluster", d.Cluster}, {"origin", d.Origin}, {"pin", nodeRef(d.Pin)}, {"strict", yes(d.PinStrict)},
-			{"binding", nodeRef(d.Binding)}, {"blocked", yes(d.Blocked)}, {"enforce", closeOrder(d.Enforce)}, {"seen", seenAgo(d.SeenDaysAgo)},
+			{"binding", nodeRef(d.Binding)}, {"blocked", describeBlock(d)}, {"enforce", closeOrder(d.Enforce)}, {"seen", seenAgo(d.SeenDaysAgo)},
 			{"version", number(d.Version)},
 		}
 		if d.Shared != nil {
@@ -297,7 +307,7 @@ func (a *app) listDevices(ctx context.Context, cl *client.Client, q client.Devic
 			if d.PinStrict && pin != "" {
 				pin += " strict"
 			}
-			rows = append(rows, []string{d.Key, d.Cluster, d.Origin, pin, nodeRef(d.Binding), yes(d.Blocked)})
+			rows = append(rows, []string{d.Key, d.Cluster, d.Origin, pin, nodeRef(d.Binding), describeBlock(d)})
 		}
 		return t.print(rows)
 	})

@@ -4,10 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/api/devicelist"
 )
+
+func describeBlock(d client.Device) string {
+	if d.BlockedUntil.IsZero() {
+		return yes(d.Blocked)
+	}
+	return "until " + d.BlockedUntil.Format(time.RFC3339)
+}
 
 // hasRecord reports whether there is a record of a device. If that is not known, it is assumed.
 func (a *app) hasRecord(ctx context.Context, cl *client.Client, key string) bool {

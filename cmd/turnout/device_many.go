@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -281,12 +282,16 @@ func (s *selection) write(
 
 // blockMany blocks or unblocks a selection. It closes no session: a blocked device is refused when it connects again.
 func (a *app) blockMany(
-	ctx context.Context, cl *client.Client, s *selection, blocked bool, order *client.CloseOrder, w *changeFlags,
+	ctx context.Context, cl *client.Client, s *selection, blocked bool, length time.Duration,
+	order *client.CloseOrder, w *changeFlags,
 ) error {
 	if order != nil {
 		return usageError("--close is for one device; end the sessions of many with session close")
 	}
 	change := client.DeviceLine{Blocked: &blocked}
+	if length > 0 {
+		change.BlockedUntil = time.Now().Add(length)
+	}
 	s.recorded = !blocked
 	if blocked {
 		return s.write(ctx, a, cl, w, change, "blocked")

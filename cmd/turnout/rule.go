@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -24,6 +25,7 @@ type ruleFlags struct {
 	match          client.RuleMatch
 	cluster, node  string
 	refuse, resume bool
+	limits         deviceLimitFlags
 }
 
 func addRuleFlags(c *cobra.Command) *ruleFlags {
@@ -41,12 +43,14 @@ func addRuleFlags(c *cobra.Command) *ruleFlags {
 	f.StringVar(&k.node, "node", "", "the devices belong to this `NODE` of the cluster; others take them while it is down, draining or gone")
 	f.BoolVar(&k.refuse, "refuse", false, "refuse the devices")
 	f.BoolVar(&k.resume, "continue", false, "exempt the devices from all later rules")
+	k.limits.add(c, "the limit of its cluster")
 	c.MarkFlagsMutuallyExclusive("cluster", "refuse", "continue")
 	return k
 }
 
 // layOver writes the given flags into a rule. changed reports whether a flag was given.
 func (k *ruleFlags) layOver(r *client.Rule, changed func(string) bool) {
+	k.limits.layOver(&r.DeviceLimits, changed)
 	m, from := &r.Match, &k.match
 	for _, f := range []struct {
 		flag     string
@@ -222,7 +226,8 @@ func (a *app) ruleShow() *cobra.Command {
 		if a.output == outputJSON {
 			return a.printJSON(r)
 		}
-		return a.printFields(append(append([]field{{"name", r.Name}}, matchFields(r.Match)...), field{"go to", targetText(r)}, field{"version", number(r.Version)}))
+		return a.printFields(slices.Concat([]field{{"name", r.Name}}, matchFields(r.Match), []field{{"go to", targetText(r)}},
+			listLimitFields(r.DeviceLimits), []field{{"version", number(r.Version)}}))
 	})
 }
 

@@ -550,6 +550,14 @@ groups:
           summary: "Devices of {{ $labels.instance }} are connected to a broker that the tables no longer have"
           description: "Messages to them go elsewhere, and applications may not hear them. turnout status counts them."
           runbook: docs/alerts.md#turnoutremovednode
+      - alert: TurnoutClientIDConflict
+        expr: turnout_alarm{alarm="client_id_conflict"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Two devices fight over one client ID at {{ $labels.instance }}"
+          description: "They disconnect each other in turn. turnout device offenders names both addresses."
+          runbook: docs/alerts.md#turnoutclientidconflict
       - alert: TurnoutRegistry
         expr: turnout_alarm{alarm="registry"} == 1
         labels: {severity: warning}

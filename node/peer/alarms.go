@@ -50,9 +50,10 @@ const (
 	AlarmLocalStandby = "standby_without_quorum" // this gateway has switched a standby by itself
 	AlarmRegistry     = "registry"               // the registry of the policy ask does not say where devices belong
 
-	AlarmApplicationLeg   = "application_leg"   // an application on this gateway misses a cluster or a node
-	AlarmApplicationOrder = "application_order" // it may have got the messages of a device in another order
-	AlarmRemovedNode      = "removed_node"      // devices of this gateway are connected to a node that the tables no longer have
+	AlarmApplicationLeg   = "application_leg"    // an application on this gateway misses a cluster or a node
+	AlarmApplicationOrder = "application_order"  // it may have got the messages of a device in another order
+	AlarmRemovedNode      = "removed_node"       // devices of this gateway are connected to a node that the tables no longer have
+	AlarmClientIDConflict = "client_id_conflict" // two devices take one session from each other again and again
 
 	AlarmApplicationRefused = "application_refused" // this gateway has refused a message or filter of an application
 	AlarmApplicationDropped = "application_dropped" // it has taken a message to or from an application, and dropped it

@@ -40,6 +40,7 @@ var remedies = map[string]string{
 	AlarmApplicationAway:  "Start the application, or remove it with turnout application remove.",
 	AlarmApplicationReach: "Add the cluster to the clusters of the application's listener, or bring the devices back.",
 	AlarmRemovedNode:      "Stop the removed broker, or close the devices' sessions with turnout session close; they then reconnect.",
+	AlarmClientIDConflict: "Give one of the two devices another client ID; turnout device offenders lists all such pairs.",
 
 	AlarmApplicationRefused: "Apply the remedy that the alarm names, or change the application; turnout application list has all refusals.",
 	AlarmApplicationDropped: "Apply the remedy that the alarm names, then send the messages again; turnout application list has all drops.",

@@ -22,6 +22,7 @@ const (
 	SourceRate      Limit = "source_rate"       // CONNECTs per second of one source address
 	ClusterRate     Limit = "cluster_rate"      // this gateway's share of the cluster's CONNECTs per second
 	NodeRate        Limit = "node_rate"         // this gateway's share of the node's CONNECTs per second
+	DeviceRate      Limit = "device_rate"       // CONNECTs of one device; package limit counts them
 )
 
 // The limits that keep a new device from being recorded. It is served all the same.
@@ -32,5 +33,5 @@ const (
 
 // ConnectLimits lists the limits that refuse a CONNECT.
 func ConnectLimits() []Limit {
-	return []Limit{TooManySessions, GatewayRate, SourceRate, ClusterRate, NodeRate}
+	return []Limit{TooManySessions, GatewayRate, SourceRate, ClusterRate, NodeRate, DeviceRate}
 }

@@ -56,7 +56,7 @@ func (t *sourceTable) advance(now time.Time) time.Time {
 // get returns the limiter of a source address, a full one when the address is new. It holds the tokens of one second. IPv6 addresses of the same /64
 // share a limiter, because one host usually has all of them. The caller holds t.mu.
 func (t *sourceTable) get(now time.Time, addr netip.Addr, perSecond uint32) *sourceLimiter {
-	key := sourceKey{sourceOf(addr), perSecond}
+	key := sourceKey{SourceOf(addr), perSecond}
 	if t.index == nil {
 		if t.size == 0 {
 			t.size = maxSources
@@ -118,8 +118,8 @@ func (t *sourceTable) unlink(i int32) {
 	}
 }
 
-// sourceOf returns what identifies the host behind an address: the address itself, or its /64 for IPv6.
-func sourceOf(addr netip.Addr) netip.Addr {
+// SourceOf returns what identifies the host behind an address: the address itself, or its /64 for IPv6.
+func SourceOf(addr netip.Addr) netip.Addr {
 	addr = addr.Unmap().WithZone("")
 	if addr.Is6() {
 		if p, err := addr.Prefix(64); err == nil {

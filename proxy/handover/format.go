@@ -10,6 +10,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/carry"
+	"github.com/turnout-mqtt/turnout/proxy/internal/limit"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
 	"github.com/turnout-mqtt/turnout/proxy/session"
@@ -79,9 +80,10 @@ type sessionState struct {
 	Returns     uint8            `cbor:"22,keyasint,omitempty"` // failed attempts to send the device home
 
 	// Since format 2.
-	KeepAlive uint16    `cbor:"23,keyasint,omitempty"`
-	Messages  [2]uint64 `cbor:"24,keyasint,omitzero"` // by direction
-	Detailed  bool      `cbor:"25,keyasint,omitempty"`
+	KeepAlive uint16      `cbor:"23,keyasint,omitempty"`
+	Messages  [2]uint64   `cbor:"24,keyasint,omitzero"` // by direction
+	Detailed  bool        `cbor:"25,keyasint,omitempty"`
+	Debts     limit.Debts `cbor:"30,keyasint,omitzero"`
 }
 
 // closing is an end that the old process owed to a session of an earlier batch.
@@ -129,7 +131,7 @@ func encodeMessage(format uint8, v any) []byte {
 	if batch, ok := v.(*batchState); ok && format == oldFormat {
 		for i := range batch.Sessions {
 			s := &batch.Sessions[i]
-			s.KeepAlive, s.Messages, s.Detailed = 0, [2]uint64{}, false
+			s.KeepAlive, s.Messages, s.Detailed, s.Debts = 0, [2]uint64{}, false, limit.Debts{}
 		}
 	}
 	b, _ := encoding.Marshal(v) // plain data

@@ -25,12 +25,13 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 	"github.com/turnout-mqtt/turnout/proxy/event"
 	"github.com/turnout-mqtt/turnout/proxy/evict"
+	"github.com/turnout-mqtt/turnout/proxy/internal/limit"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
 	"github.com/turnout-mqtt/turnout/proxy/session"
 	"github.com/turnout-mqtt/turnout/proxy/websocket"
 )
 
-// Gateway is the data plane on either side of a hand-over. Only Log and Rules may be nil.
+// Gateway is the data plane on either side of a hand-over. Only Log, Rules and Limits may be nil.
 type Gateway struct {
 	Listeners []Listener // in the order of the configuration
 	Tables    *fsm.Tables
@@ -40,6 +41,7 @@ type Gateway struct {
 	Carrier   *carry.Carrier
 	Log       *connlog.Log
 	Rules     *relay.Rules
+	Limits    *limit.Limits
 	Events    func() *event.Group // nil unless the gateway is open
 
 	// For sending.

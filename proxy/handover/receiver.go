@@ -215,6 +215,9 @@ func (p *Prepared) startSessions() {
 		}
 		s := g.Sessions.Inherit(st.ID, info, pair, &st.Relay)
 		s.RestoreMessages(st.Messages[0], st.Messages[1])
+		if g.Limits != nil {
+			g.Limits.Attach(s, st.Debts)
+		}
 		g.Evictions.Inherited(s, st.Returns)
 		g.Began(s)
 	}

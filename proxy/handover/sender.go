@@ -9,6 +9,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/proxy/budget"
 	"github.com/turnout-mqtt/turnout/proxy/carry"
+	"github.com/turnout-mqtt/turnout/proxy/internal/limit"
 	"github.com/turnout-mqtt/turnout/proxy/session"
 	"github.com/turnout-mqtt/turnout/proxy/websocket"
 )
@@ -161,6 +162,7 @@ func (s *Sender) freezeSession(one *session.Session, st *sessionState) (fds [2]i
 		return fds, Ending // its TLS has failed
 	}
 	st.Messages[0], st.Messages[1] = one.Messages()
+	st.Debts = limit.ReadDebts(one)
 	return fds, ""
 }
 

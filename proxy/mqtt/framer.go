@@ -46,6 +46,15 @@ func (f *Framer) Last() PacketType {
 	return PacketType(f.typ)
 }
 
+// Pending returns the type of the packet under way, and how many bytes of its body are still to come. rest is 0 until
+// the length is complete.
+func (f *Framer) Pending() (typ PacketType, rest int) {
+	if f.mode == modeBody {
+		rest = int(f.rest)
+	}
+	return PacketType(f.typ), rest
+}
+
 // Broken tells whether the stream has shown not to be MQTT.
 func (f *Framer) Broken() bool { return f.mode == modeBroken }
 

@@ -52,6 +52,7 @@ func (s *Session) nodeStays() {
 
 // Hurry shortens the time that the node has to close after the device's DISCONNECT, because somebody waits for the end of the session. On the loop only.
 func (s *Session) Hurry() {
+	s.liftLimits()
 	if s.phase != relaying || !s.disconnected() || s.ended[ToDevice] {
 		return
 	}
@@ -84,3 +85,6 @@ func (s *Session) vanished(err error) {
 
 // SentDisconnect reports whether the device left with a DISCONNECT. On the loop only.
 func (s *Session) SentDisconnect() bool { return s.disconnected() }
+
+// GotDisconnect reports whether the last packet of the broker was a DISCONNECT. On the loop only.
+func (s *Session) GotDisconnect() bool { return s.framers[ToDevice].Last() == mqtt.DISCONNECT }

@@ -23,6 +23,8 @@
 //     publishes the will. The packets of the [Ending] are placed on packet boundaries, for which there is 1 s. The device gets its packet last, once its
 //     node has ended. After its packet a side has 1 s to take it and to close, so that no reset overtakes the packet.
 //
+// A session with a [Limiter] reads its device more slowly, and answers its pings meanwhile: see throttle.go.
+//
 // [Owner.SessionEnded] is called exactly once, after both connections are closed.
 //
 // A framer follows the fixed headers of each direction, so that packets are counted and boundaries known. A stream that

@@ -91,7 +91,7 @@ func (s *Session) expired(c Cause) {
 // End ends the session, from any goroutine and without waiting. The first ending counts, also among those that the sides
 // make; but an ordinary end that is still lingering is cut short.
 func (s *Session) End(e Ending) {
-	s.loop().Post(func() { s.askFirst(e) }) // a closed loop has closed the connections
+	s.loop().Post(func() { s.flushFirst(e) }) // a closed loop has closed the connections
 }
 
 // place begins an Ending on the loop.
@@ -106,6 +106,7 @@ func (s *Session) place(e Ending) {
 	c := s.closing
 	c.ending, c.stuck = e, false
 	s.phase = placing
+	s.endPause()
 	s.loop().Arm(&c.timer, s.loop().Now().Add(s.rules.Boundary))
 	c.patient = false
 	c.waits = [2]bool{len(e.ToUpstream) > 0, len(e.ToDevice) > 0}

@@ -44,6 +44,7 @@ func (s *Session) Freeze() (st State, fds [2]int, err error) {
 		st[d].Framer, st[d].Bytes = s.framers[d].State(), s.bytes[d].Load()
 	}
 	s.phase = frozen
+	s.endPause() // Thaw reads again
 	return st, fds, nil
 }
 

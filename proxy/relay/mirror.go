@@ -13,7 +13,7 @@ type Mirror interface {
 // SetMirror replaces the mirror of a session that has a tally; nil removes it. The mirror lives in a private copy of
 // the tally, so other sessions need no field for it. On the loop only.
 func (s *Session) SetMirror(m Mirror) {
-	s.tally = &Tally{slots: s.tally.slots, tap: s.tally.tap, mirror: m}
+	s.tally = &Tally{slots: s.tally.slots, tap: s.tally.tap, mirror: m, throttle: s.tally.throttle}
 }
 
 // Mirror returns the session's mirror, nil for none. On the loop only.

@@ -103,6 +103,10 @@ func (s *Session) Ready(c *event.Conn, ev event.Events) {
 func (s *Session) pump(direction int) {
 	from, to := s.ends[direction], s.ends[1-direction]
 	filled := false // the last read filled its buffer
+	var limited *throttle
+	if direction == FromDevice {
+		limited = s.findThrottle()
+	}
 	for left := turnBytes; s.phase < breaking && !s.ended[direction]; {
 		if !s.muted[direction] && to.Blocked() {
 			s.stalled(direction)
@@ -117,11 +121,16 @@ func (s *Session) pump(direction int) {
 			buffer = from.BulkBuffer(to)
 			buffer = buffer[:min(len(buffer), left+event.BufferBytes)]
 		}
+		if limited != nil {
+			if buffer = buffer[:min(len(buffer), limited.limitRead(s))]; len(buffer) == 0 {
+				return
+			}
+		}
 		n, err := from.Read(buffer)
 		switch {
 		case err == nil:
 			left -= n
-			filled = n == len(buffer)
+			filled = n == len(buffer) && (limited == nil || n >= event.BufferBytes)
 			chunk := buffer[:n]
 			if s.phase == relaying && from.AtEnd() && to.HalfCloses() && !s.muted[direction] {
 				s.carryLast(direction, chunk)
@@ -130,6 +139,9 @@ func (s *Session) pump(direction int) {
 			}
 			s.take(direction, chunk)
 		case err == event.ErrAgain:
+			if limited != nil && s.framers[direction].AtBoundary() {
+				limited.backlogged = false
+			}
 			return
 		case err == io.EOF:
 			s.end(direction)
@@ -322,6 +334,7 @@ func (s *Session) finish() {
 		return
 	}
 	s.phase = over
+	s.endPause()
 	if s.closing != nil {
 		s.loop().Disarm(&s.closing.timer)
 	}
@@ -346,12 +359,12 @@ func (s *Session) Cause() Cause { return s.cause }
 // Loop is the loop of both connections.
 func (s *Session) Loop() *event.Loop { return s.ends[0].Loop() }
 
-// DeviceLeft tells whether the device has sent a DISCONNECT or ended its stream, be the end read or not. On the loop only.
+// DeviceLeft tells whether the device has sent a DISCONNECT or ended its stream, be the end read or not. A device with a backlog may have. On the loop only.
 func (s *Session) DeviceLeft() bool {
 	if s.phase == frozen {
 		return s.disconnected()
 	}
-	return s.phase != relaying || s.ended[FromDevice] || s.disconnected() || s.ends[FromDevice].PeerEnded()
+	return s.phase != relaying || s.ended[FromDevice] || s.disconnected() || s.ends[FromDevice].PeerEnded() || s.mayHideEnd()
 }
 
 func (s *Session) loop() *event.Loop { return s.ends[0].Loop() }

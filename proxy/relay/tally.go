@@ -10,9 +10,10 @@ import (
 // under a lock that only a reader of the counts ever contends for: about 15 ns for each chunk that is relayed, whatever the
 // number of packets in it.
 type Tally struct {
-	slots  []slot
-	tap    Tap    // see WithTap
-	mirror Mirror // see Session.SetMirror
+	slots    []slot
+	tap      Tap       // see WithTap
+	mirror   Mirror    // see Session.SetMirror
+	throttle *throttle // see Session.SetLimiter
 }
 
 type slot struct {

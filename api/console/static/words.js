@@ -21,6 +21,7 @@ const results = {
   proxy_header: ['Wrong PROXY header', 'Compare the listener with the load balancer.'],
   gateway_rate: ['Too many at once (gateway)', 'They come back by themselves.'],
   source_rate: ['Too many at once (one address)', 'They come back by themselves.'],
+  device_rate: ['Connects too often', 'Stop its reconnect loop, or raise its limit.'],
   cluster_rate: ['Too many at once (cluster)', 'They come back by themselves.'],
   node_rate: ['Too many at once (node)', 'They come back by themselves.'],
   too_many_sessions: ['Gateway is full', 'Add a gateway, or raise max_sessions.'],

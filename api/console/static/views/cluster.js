@@ -10,6 +10,7 @@ import { at, button, facts, head, notice, partial, section, status, table } from
 import { onStandby, troubleText } from '../words.js'
 import { askAdoption } from './adopt.js'
 import { askCluster, products } from './clusterform.js'
+import { describeLimits } from './limits.js'
 import { countSessions, describeState, drainButton, gatewayOf, showNodeState } from './node.js'
 
 export async function open(page, { cluster: name }) {
@@ -55,6 +56,7 @@ export async function open(page, { cluster: name }) {
       ['Devices', count(cluster.devices, 'record') + (s.max_devices ? ` of at most ${number(s.max_devices)}` : '')],
       ['Sessions', s.carry_sessions ? 'follow devices that leave' : null],
       ['Device subscriptions', (s.device_subscriptions || []).join(', ')],
+      ['Device limits', describeLimits(s.device_limits)],
       ['Connects', s.connects_per_second ? `at most ${number(s.connects_per_second)} a second` : null], ['Weight', number(s.weight ?? 1)], ['Standby', s.standby && h('a', { href: at`/clusters/${s.standby}` }, s.standby)],
       ['Without a quorum', s.standby_without_quorum ? 'gateways switch to the standby by themselves' : null],
     ]))

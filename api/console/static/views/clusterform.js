@@ -2,6 +2,7 @@
 import { call, url } from '../api.js'
 import { ask } from '../form.js'
 import { scanSeconds } from '../review.js'
+import { listLimitFields, readLimits } from './limits.js'
 
 /** The drivers that use a management API. @type {Record<string, string>} */
 export const products = { emqx: 'EMQX 5 or 6', emqx4: 'EMQX 4', rabbitmq: 'RabbitMQ', vernemq: 'VerneMQ' }
@@ -31,7 +32,7 @@ export function askCluster(old, others, done) {
         cert: v.cert || undefined, key: v.key || undefined, hand_over: v.hand_over || undefined } : undefined,
       ...old ? Object.fromEntries(numbers.map(({ name }) => [name, v[name] === '' ? undefined : v[name]])) : {},
       sharing: v.sharing || undefined,
-      ...old ? { standby: v.standby || undefined, carry_sessions: v.carry_sessions,
+      ...old ? { standby: v.standby || undefined, carry_sessions: v.carry_sessions, device_limits: readLimits(v),
         standby_without_quorum: Boolean(v.standby && v.standby_without_quorum),
         device_subscriptions: v.device_subscriptions.split('\n').map(l => l.trim()).filter(Boolean) } : {},
     }
@@ -84,6 +85,7 @@ export function askCluster(old, others, done) {
         value: Boolean(was.carry_sessions), hint: 'Subscriptions, queued messages and retained messages' } : null,
       old ? { name: 'device_subscriptions', label: 'Subscriptions of devices, if no gateway has seen them', type: 'textarea', rows: 3,
         value: (was.device_subscriptions || []).join('\n'), hint: 'One a line: devices/{key}/cmd, or all/# qos=0' } : null,
+      ...old ? listLimitFields(was.device_limits, false) : [],
     ].filter(Boolean),
     async check(v, signal) {
       recognised = ''

@@ -41,6 +41,7 @@ export async function open(page, { key }) {
       ['Cluster', device.cluster && !user.clusters ? h('a', { href: at`/clusters/${device.cluster}` }, device.cluster) : device.cluster || 'none'], ['Origin', { assigned: 'assigned by an operator', placed: 'placed by the policy, a rule, a move or an adoption' }[device.origin]],
       ['Pin', device.pin && nodeName(device.pin) + (device.pin_strict ? ', and no other node' : '')], ['Binding', device.binding && nodeName(device.binding)],
       ['Other tenants with this key', device.shared?.others.map(o => o.cluster + (o.rule ? ` (rule ${o.rule})` : '')).join(', ')],
+      ['Blocked until', device.blocked_until && time(device.blocked_until)],
       ['Last moved by', device.moves?.items.length ? describeMove(device.moves.items[0]) : null],
       ['Seen', device.seen_days_ago === undefined ? null : device.seen_days_ago === 0 ? 'today' : number(device.seen_days_ago) + ' days ago'],
     ]) : null)
@@ -102,9 +103,10 @@ export async function open(page, { key }) {
 
   function block() {
     ask({
-      title: `Block ${key}`, text: 'The gateways refuse the device until somebody unblocks it.' + warnOfTenants(), action: 'Block', kind: 'danger', early: true,
-      fields: [{ ...closing, label: 'If it is connected now', value: 'disconnect' }],
-      request: v => patch({ blocked: true, close: order(v) }),
+      title: `Block ${key}`, text: 'The gateways refuse the device until the block ends or somebody unblocks it.' + warnOfTenants(), action: 'Block', kind: 'danger', early: true,
+      fields: [{ ...closing, label: 'If it is connected now', value: 'disconnect' },
+        { name: 'minutes', label: 'Minutes until the block ends', type: 'number', at: 'body.block_seconds', hint: 'Empty: it does not end by itself' }],
+      request: v => patch({ blocked: true, block_seconds: Math.ceil(60 * v.minutes) || undefined, close: order(v) }),
       submit: () => finish('Blocked'),
     })
   }

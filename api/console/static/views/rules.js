@@ -6,6 +6,7 @@ import { act, ask, form } from '../form.js'
 import { follow } from '../live.js'
 import { assess } from '../review.js'
 import { button, head, notice, section, status } from '../ui.js'
+import { describeLimits, listLimitFields, readLimits } from './limits.js'
 
 const conditions = [
   ['client_id', 'Client ID', 'pump-*'], ['username', 'User name'], ['key', 'Device key'], ['source', 'Network or address', '10.20.0.0/16'], ['listener', 'Listener'],
@@ -33,7 +34,8 @@ export async function open(page) {
   function row(rule, i) {
     return h('li', { 'data-name': rule.name },
       can('admin') ? h('button', { type: 'button', class: 'handle', 'aria-label': `Move ${rule.name}, ${i + 1} of ${rules.length}, with the arrow keys or the mouse`, onkeydown: key, onpointerdown: grab }, '⠿') : null,
-      h('div', { class: 'grow' }, h('b', rule.name), h('div', { class: 'muted' }, inWords(rule.match))), h('div', target(rule)),
+      h('div', { class: 'grow' }, h('b', rule.name), h('div', { class: 'muted' }, inWords(rule.match)),
+        rule.device_limits && h('div', { class: 'muted' }, `Device limits: ${describeLimits(rule.device_limits)}`)), h('div', target(rule)),
       h('div', { class: 'actions' }, button('Change', () => edit(rule), { role: 'admin', label: `Change ${rule.name}` }), button('Remove', () => remove(rule), { role: 'admin', label: `Remove ${rule.name}` })))
   }
 
@@ -87,6 +89,7 @@ export async function open(page) {
     const rule = v => ({
       match: Object.fromEntries([...conditions.map(c => c[0]), 'protocol'].map(name => [name, v[name]]).filter(([, value]) => value)),
       action: v.action, cluster: v.action === 'cluster' ? v.cluster : undefined, node: v.action === 'cluster' && v.node ? v.node : undefined,
+      device_limits: readLimits(v),
     })
     ask({
       title: old ? `Change ${old.name}` : 'Add a rule', action: old ? 'Save' : 'Add', text: 'A device must have all the values that you give. * stands for any text, and /…/ is a regular expression.',
@@ -97,6 +100,7 @@ export async function open(page) {
         { name: 'action', label: 'These devices', type: 'select', options: [{ value: 'cluster', label: 'belong to a cluster' }, { value: 'refuse', label: 'are refused' }, { value: 'continue', label: 'are left alone: no later rule applies' }], value: old?.action || 'cluster' },
         { name: 'cluster', label: 'Cluster', type: 'select', options: clusters.map(c => c.name), value: old?.cluster || clusters[0]?.name, when: v => v.action === 'cluster' },
         { name: 'node', label: 'Node', value: old?.node, when: v => v.action === 'cluster', hint: 'Empty: any node of the cluster' },
+        ...listLimitFields(old?.device_limits, true),
       ].filter(Boolean),
       request: v => ({ method: 'PUT', path: url`/v1/rules/${old?.name || v.name}`, body: rule(v), version: old?.version, create: !old }),
       examine: assessRule,

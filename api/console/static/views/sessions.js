@@ -5,6 +5,7 @@ import { browseTable, compareNames } from '../browse.js'
 import { labelField, selectParameter } from '../controls.js'
 import { bytes, count, deviceName, nodeName, number, time } from '../format.js'
 import { at, deviceLink, head, partial, problem, status } from '../ui.js'
+import { watchOffenders } from './limits.js'
 
 /**
  * @typedef {{key: string, client_id: string, cluster: string, node?: object, gateway: string, gateway_name?: string,
@@ -67,6 +68,7 @@ export async function open(page) {
   let list = sessions
   page.element.append(head('Sessions', { note: 'The busiest devices. In is from the device, and out is to it. Count connects to find devices that send and leave.',
     actions: [h('div', { class: 'field check' }, paused, h('label', { for: 'paused' }, 'Pause'))] }),
+  watchOffenders(page),
   h('div', { class: 'filters' }, fields.map(([label, select]) => labelField(label, select, 'half'))),
   summary, list.element)
 
