@@ -30,7 +30,7 @@ const (
 
 // Close stops the gateway: devices first, peers last. The gateway reports at once that it is not ready. After shutdown.delay it closes the
 // listeners, then the sessions at shutdown.close_rate, while the API still answers, and then everything else. ctx and shutdown.timeout limit the
-// whole; sessions that are left shortly before the end are cut off. Close may be called again.
+// whole; the sessions close faster if they would not fit. Close may be called again.
 //
 // Close rolls a running upgrade back. If the successor may have sessions, Close completes it and stops the successor too.
 // The wait of Options.QuorumWait comes first and does not count towards shutdown.timeout.
@@ -118,6 +118,10 @@ func (n *Node) releaseDevices(ctx context.Context) {
 	}
 	n.log.Info("draining", "delay", s.Delay, "close_rate", s.CloseRate, "timeout", s.Timeout)
 	sleep.For(ctx, s.Delay)
+	if end, ok := ctx.Deadline(); ok && float64(n.gateway.Sessions()) > float64(s.CloseRate)*time.Until(end).Seconds() {
+		n.log.Warn("closing sessions faster than shutdown.close_rate; raise shutdown.timeout for a slower stop",
+			"sessions", n.gateway.Sessions(), "within", time.Until(end).Round(time.Second))
+	}
 	if err := n.devices.Drain(ctx, s.CloseRate, s.ServerReference); err != nil {
 		n.log.Warn("not all sessions closed in time; the rest is cut off", "error", err, "took", time.Since(begin).Round(time.Millisecond))
 		return

@@ -220,7 +220,7 @@ func TestDrainWaitsForThoseThatConnect(t *testing.T) {
 	eventually(t, "CONNECT", func() bool { return len(p.broker.seen()) == 1 })
 	done := make(chan error, 1)
 	go func() { done <- p.gw.Drain(t.Context(), 0, "") }()
-	eventually(t, "the drain to wait, or to be over", func() bool { return len(done) > 0 || waits("evict.CloseAll(", "[select") })
+	eventually(t, "the drain to wait, or to be over", func() bool { return len(done) > 0 || waits("evict.CloseAllInTime(", "[select") })
 	if len(done) > 0 {
 		close(answer)
 		t.Fatal("drained while a device is being connected")

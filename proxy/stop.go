@@ -10,14 +10,15 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/session"
 )
 
-// Drain stops accepting devices and closes perSecond sessions a second. Connections in progress may still become sessions, and are closed then. Drain
+// Drain stops accepting devices and closes perSecond sessions a second, or more if the deadline of ctx requires it.
+// Connections in progress may still become sessions, and are closed then. Drain
 // returns when no session is left, or with the context's error. reference names other servers for MQTT 5.0 devices (5.0 §4.11); it may be empty.
 func (g *Gateway) Drain(ctx context.Context, perSecond int, reference string) error {
 	g.stopAccepting()
 	g.hurryPending()
 	e := session.NewEnding(fsm.CloseDisconnect, relay.CauseDrained)
 	e.Reference = reference
-	return evict.CloseAll(ctx, g.sessions, perSecond, e, func() bool { return g.pendingCount.Load() > 0 })
+	return evict.CloseAllInTime(ctx, g.sessions, perSecond, e, func() bool { return g.pendingCount.Load() > 0 })
 }
 
 // CloseDetached closes perSecond sessions a second, until none is left, Options.Detached turns false or ctx ends.
