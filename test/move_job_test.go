@@ -59,7 +59,7 @@ func TestMoveAndRevert(t *testing.T) {
 	w.assign("valve-1", "west")
 	spec := client.MoveSpec{From: "west", To: "east", Pattern: "pump-*", Rate: 50}
 
-	if plan := w.plan(w.operator(), spec); plan.Devices != records || plan.Connected != connected || plan.Seconds != 3 || plan.NodesUp != 2 {
+	if plan := w.plan(w.operator(), spec); plan.Devices != records || plan.Connected != connected || plan.Seconds != 7 || plan.NodesUp != 2 {
 		t.Errorf("plan: %+v", plan)
 	}
 	if moves, err := w.operator().Moves(w.ctx); err != nil || len(moves.Items) != 0 || len(west.events(harness.EventDisconnect, "")) > 0 {

@@ -21,6 +21,9 @@ const (
 	unsureTime = 15 * time.Second
 	// quickLook is the pause between looks at devices that have just moved.
 	quickLook = 50 * time.Millisecond
+	// askPause is the pause between questions to the gateways, for each device in flight. Every gateway looks each of
+	// them up, so this bounds the cost of a fast move.
+	askPause = 100 * time.Microsecond
 )
 
 // arrival is a device that was connected when its record changed.
@@ -36,6 +39,7 @@ type arrival struct {
 type arrivals struct {
 	inFlight  []arrival      // the move waits for these; the oldest first
 	overdue   []arrival      // it does not wait for these, but counts them if they come
+	asked     time.Time      // when the gateways were last asked for inFlight
 	causes    map[string]int // why devices are missing, in words
 	throttled int            // devices that were refused because too many connected
 	rejected  int            // devices that connected again and were refused or led elsewhere
@@ -140,10 +144,12 @@ func (w *worker) checkArrivals(ctx context.Context, m *fsm.Move) {
 	a, now := &w.arrivals, time.Now()
 	quiet := now.Sub(w.lastBatch)
 	if !now.Before(w.lookAt) {
-		list := a.inFlight
-		a.inFlight = nil
-		for len(list) > 0 {
-			list = w.settleBatch(ctx, m, list, true)
+		w.settleBound(m)
+		if list := a.inFlight; now.Sub(a.asked) >= min(askPause*time.Duration(len(list)), glance) {
+			a.inFlight, a.asked = nil, now
+			for len(list) > 0 {
+				list = w.settleBatch(ctx, m, list, true)
+			}
 		}
 		w.lookAt = time.Now().Add(min(max(quiet/5, quickLook), glance))
 	}
@@ -153,6 +159,23 @@ func (w *worker) checkArrivals(ctx context.Context, m *fsm.Move) {
 		a.overdue = append(rest, a.overdue...)
 		w.overdueAt = now.Add(min(max(quiet/100, glance), time.Minute))
 	}
+}
+
+// settleBound counts the devices in flight whose binding shows their arrival. That needs no question to the gateways.
+func (w *worker) settleBound(m *fsm.Move) {
+	w.arrivals.inFlight = slices.DeleteFunc(w.arrivals.inFlight, func(a arrival) bool {
+		if d, _ := w.tables.Device(a.key); d.Moved.By != w.id || d.Moved.Stage != fsm.StageArrived {
+			return false
+		}
+		w.countArrival(m, &a)
+		a.to.inFlight--
+		return true
+	})
+}
+
+func (w *worker) countArrival(m *fsm.Move, a *arrival) {
+	a.to.noteArrival(a.since, min(m.Spec.Rate, w.tables.Topology().Settings.Closing.Rate()))
+	w.tested, w.inherited = true, 0
 }
 
 // settleBatch looks for the first devices of a list, writes what became of them, and queues again those that are still
@@ -176,8 +199,7 @@ func (w *worker) settleBatch(ctx context.Context, m *fsm.Move, list []arrival, i
 	}
 	for i, o := range outcomes {
 		if o == seenAtTarget || o == boundAtTarget {
-			list[i].to.noteArrival(list[i].since)
-			w.tested, w.inherited = true, 0
+			w.countArrival(m, &list[i])
 		}
 	}
 	for i, o := range outcomes {

@@ -13,6 +13,8 @@ const (
 	batchesPerSecond = 5
 	// catchUp is how much time a move makes up for, after a batch that was late or while there was no leader. Then it runs a quarter faster.
 	catchUp = 10 * time.Second
+	// maxLateness is how late a batch may be without delaying the next one. Asking the gateways takes time.
+	maxLateness = 100 * time.Millisecond
 )
 
 // scan finds the next devices of a move, in the order of the records.
@@ -95,6 +97,9 @@ func (w *worker) moveBatch(ctx context.Context, m *fsm.Move, most int) time.Dura
 		}
 	}
 	w.scan.found, w.scan.searched = w.scan.found[b.used:], 0
+	if b.wait > 0 { // at a high closing rate, the next batch would have only a few devices
+		w.next = later(w.next, time.Now().Add(quickLook))
+	}
 	return b.wait
 }
 
@@ -186,7 +191,7 @@ func (w *worker) commitBatch(ctx context.Context, m *fsm.Move, b *batch, turn fs
 	}
 	takes := time.Duration(len(b.keys)) * time.Second / time.Duration(m.Spec.Rate)
 	w.ideal = later(w.ideal, now.Add(-catchUp)).Add(takes)
-	w.next = later(w.ideal, now.Add(takes*4/5))
+	w.next = later(w.ideal, later(w.next, now.Add(-min(maxLateness, takes/2))).Add(takes*4/5))
 	return 0
 }
 

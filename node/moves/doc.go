@@ -3,6 +3,7 @@
 //
 //	plan.go     what a move would do; the refusals before anything moves
 //	assessment.go what a resume or a revert would cost
+//	estimate.go how long a move takes
 //	start.go    starts a move, and stores its list of devices
 //	lead.go     the leader's duty: one worker for each move that is open or still expects devices
 //	worker.go   when a worker moves devices, waits, stops itself or has finished

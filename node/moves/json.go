@@ -148,6 +148,9 @@ func (m *Moves) ListMoves() []client.Move {
 	stopped := m.tables.Topology().Settings.Closing.Stopped
 	for _, move := range slices.Backward(m.tables.Moves()) {
 		item := moveJSON(move)
+		if left := &item.Progress.Remaining; *left > 0 {
+			*left = estimateRemaining(m.tables, move, *left)
+		}
 		if move.State == fsm.MoveRunning && move.Spec.Close != fsm.CloseNextConnect && stopped {
 			item.Reason = `--stop-closing holds connected devices until "turnout settings set --resume-closing"`
 		}

@@ -263,15 +263,11 @@ func (m *Moves) PlanMove(ctx context.Context, in client.MoveSpec) (client.MovePl
 	for _, id := range p.missing {
 		out.Missing, out.Partial = append(out.Missing, string(id)), true
 	}
-	took := time.Duration(p.devices) * time.Second / time.Duration(p.spec.Rate)
-	if rate := topo.Settings.Closing.Rate(); p.spec.Close != fsm.CloseNextConnect && out.Connected > 0 {
-		if rate == 0 {
-			out.Warnings = append(out.Warnings, "closing of sessions is stopped in the settings: connected devices wait until it is allowed again")
-		} else {
-			took = max(took, time.Duration(out.Connected)*time.Second/time.Duration(rate))
-		}
+	closeRate := topo.Settings.Closing.Rate()
+	if closeRate == 0 && p.spec.Close != fsm.CloseNextConnect && out.Connected > 0 {
+		out.Warnings = append(out.Warnings, "closing of sessions is stopped in the settings: connected devices wait until it is allowed again")
 	}
-	out.Seconds = uint32((took + time.Second - 1) / time.Second)
+	out.Seconds = roundUpSeconds(estimateDuration(&p.spec, p.devices, out.Connected, closeRate))
 	out.Warnings = append(out.Warnings, p.warnings(topo, to)...)
 	out.Assessment = p.tally.Finish(ctx)
 	for _, f := range out.Assessment.Findings { // for clients that know no assessments

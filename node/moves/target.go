@@ -14,9 +14,10 @@ import (
 
 const (
 	// A move starts with firstInFlight devices that are disconnected and have not arrived. Each arrival allows one more,
-	// up to maxInFlight.
-	firstInFlight = 10
-	maxInFlight   = 2000
+	// up to maxInFlight, or as many as the move disconnects in maxTransitSeconds if that is more.
+	firstInFlight     = 10
+	maxInFlight       = 2000
+	maxTransitSeconds = 5
 	// maxCredit is how many arrivals under an earlier leader count for that.
 	maxCredit = 200
 	// probeMemory is how long a successful probe counts.
@@ -44,8 +45,9 @@ func (t *target) countRoom() int {
 	return t.limit - t.inFlight
 }
 
-func (t *target) noteArrival(moved time.Time) {
-	t.limit = max(firstInFlight, min(t.limit+1, 2*t.peak, maxInFlight))
+// noteArrival raises the limit. The move may disconnect perSecond devices in a second.
+func (t *target) noteArrival(moved time.Time, perSecond uint32) {
+	t.limit = max(firstInFlight, min(t.limit+1, 2*t.peak, max(maxInFlight, maxTransitSeconds*int(perSecond))))
 	t.accepted, t.failures = later(t.accepted, moved), 0
 }
 

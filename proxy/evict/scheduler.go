@@ -3,10 +3,13 @@
 //
 // A change of the tables starts a scan, which asks each policy about each session and queues the ids of those that are
 // due. The scheduler asks again right before it closes one, so it follows an order that was changed or taken back.
+// The batches of a move need no scan: the scheduler looks their keys up.
 package evict
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,9 +25,6 @@ const (
 	minScanPause = time.Second
 	maxScanPause = 5 * time.Second
 	lookupPause  = 20 * time.Microsecond
-	// A move waits for its devices before it orders twice as many. So after a scan that found some, a gateway pauses
-	// for visitPause for each session, if that is less than minScanPause.
-	visitPause = 2 * time.Microsecond
 	// orderDelay is the time between applying an order and following it. A closed device may reconnect at once through
 	// another gateway, which must have applied the order by then, or it would send the device back.
 	orderDelay = 250 * time.Millisecond
@@ -58,10 +58,10 @@ type Scheduler struct {
 	home      returns
 
 	// The rest belongs to Run.
-	policies      []policy  // in the order of priority
-	scannedOrders uint64    // CloseOrders at the last scan
-	scanPlanned   bool      // scanAt includes orderDelay
-	settledOrders uint64    // CloseOrders at least orderDelay before scanAt
+	policies      []policy // in the order of priority
+	scannedOrders uint64   // CloseOrders up to which no further scan is needed
+	scanPlanned   bool     // scanAt includes orderDelay
+	moved         movedKeys
 	scanAt        time.Time // earliest time of the next scan
 	rescanAt      time.Time // when the first session that has to wait is due; zero: there is none
 	queues        []*queue  // in the order of priority
@@ -78,6 +78,7 @@ func New(o Options) *Scheduler {
 		requests: requests{endings: map[uint64]session.Ending{}},
 		home:     returns{view: o.View, bind: o.Bind, sent: map[uint64]sentHome{}},
 	}
+	s.moved.taken = s.scannedOrders
 	s.nodes.followTopology(time.Now(), o.Tables.Topology())
 	s.policies = []policy{
 		{check: s.requests.checkRequest},
@@ -128,10 +129,15 @@ func (s *Scheduler) Added(added *session.Session) {
 		own := s.Tables.Topology().ClusterByID(added.StandbyOf())
 		away = own != nil && !own.OnStandby
 	}
-	if added.Key != "" && (away || added.Index < s.Tables.CloseOrders()) || added.Index < s.nodes.changed.Load() {
+	if added.Key != "" && (away || s.missedOrder(added)) || added.Index < s.nodes.changed.Load() {
 		s.needsScan.Store(true)
 		s.Wake()
 	}
+}
+
+// missedOrder reports whether the record of a device may have got an order since its session was routed.
+func (s *Scheduler) missedOrder(one *session.Session) bool {
+	return one.Index < s.Tables.CloseOrders() && one.Index < s.readCandidate(one, time.Time{}).record.Version
 }
 
 // runStep does what can be done now and returns how long to wait for the next step.
@@ -140,12 +146,11 @@ func (s *Scheduler) runStep(ctx context.Context, now time.Time) time.Duration {
 	if s.nodes.followTopology(now, s.Tables.Topology()) || !s.rescanAt.IsZero() && !now.Before(s.rescanAt) {
 		s.needsScan.Store(true)
 	}
-	if orders := s.Tables.CloseOrders(); orders != s.scannedOrders || s.needsScan.Load() {
+	orders := s.Tables.CloseOrders()
+	s.takeBatches(now, orders)
+	if orders != s.scannedOrders || s.needsScan.Load() {
 		if settled := now.Add(orderDelay); !s.scanPlanned && s.scanAt.Before(settled) {
 			s.scanAt = settled
-		}
-		if s.scanAt.Sub(now) >= orderDelay {
-			s.settledOrders = orders
 		}
 		if s.scanPlanned = now.Before(s.scanAt); s.scanPlanned {
 			pause = s.scanAt.Sub(now)
@@ -157,7 +162,7 @@ func (s *Scheduler) runStep(ctx context.Context, now time.Time) time.Duration {
 		}
 	}
 	s.requests.moveInto(s.queueOf(queueKey{}), s.Sessions)
-	pause = min(pause, s.closeDue(ctx, now))
+	pause = min(pause, s.enqueueMoved(now), s.closeDue(ctx, now))
 	if s.rescanAt.After(now) {
 		pause = min(pause, s.rescanAt.Sub(now))
 	}
@@ -173,7 +178,9 @@ func (s *Scheduler) scanSessions(ctx context.Context, now time.Time, orders uint
 			q.ids = nil
 		}
 	}
-	least, pause := minScanPause, time.Duration(0)
+	pause := minScanPause
+	young := map[fsm.DeviceKey]bool{} // moved less than orderDelay ago
+	began := time.Now()
 	var c candidate
 	for one := range s.Sessions.Scan(0, false) {
 		if ctx.Err() != nil {
@@ -184,27 +191,26 @@ func (s *Scheduler) scanSessions(ctx context.Context, now time.Time, orders uint
 		}
 		pause += lookupPause
 		c = s.readCandidate(one, now)
-		if isAwaitedByMove(&c) {
-			least = min(least, visitPause*time.Duration(s.Sessions.Len()))
-			if v := c.record.Version; s.settledOrders < v && v <= s.Tables.CloseOrders() { // younger than orderDelay
-				s.needsScan.Store(true)
-				continue
-			}
-		}
-		for i := requestPolicy + 1; i < len(s.policies); i++ {
-			if d, due := s.policies[i].check(&c); due {
-				s.enqueueDue(&c, i, &d)
-			}
+		if c.record.Version <= s.moved.settled || !isAwaitedByMove(&c) {
+			s.askPolicies(&c)
+		} else {
+			young[one.Key] = true
 		}
 	}
-	s.scanAt = now.Add(min(maxScanPause, least+pause))
+	if len(young) > 0 {
+		due := now.Add(time.Since(began) + orderDelay)
+		s.moved.waiting = append(s.moved.waiting, delayedKeys{keys: slices.Collect(maps.Keys(young)), due: due})
+	}
+	s.scanAt = now.Add(min(maxScanPause, pause))
 }
 
-// isAwaitedByMove reports whether a move waits for the device of a session to connect elsewhere.
-func isAwaitedByMove(c *candidate) bool {
-	r := &c.record
-	live := r.Moved.Stage == fsm.StageLive || r.Moved.Stage == fsm.StageBackLive
-	return live && !r.Blocked && isMisplaced(c.Session, r, c.topo.ClusterByID(r.Cluster))
+// askPolicies queues a session for each policy under which it is due.
+func (s *Scheduler) askPolicies(c *candidate) {
+	for i := requestPolicy + 1; i < len(s.policies); i++ {
+		if d, due := s.policies[i].check(c); due {
+			s.enqueueDue(c, i, &d)
+		}
+	}
 }
 
 // readCandidate reads the topology after the record, so that it is not older: a pin must find its node.
