@@ -1,6 +1,7 @@
 package moves
 
 import (
+	"math"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -35,17 +36,24 @@ func estimateDuration(spec *fsm.MoveSpec, devices, connected int, closeRate uint
 	return max(planned+unrecovered, start+time.Duration(left)*perDevice) + assumedTransit
 }
 
-// estimateRemaining corrects the time that the rest of a move needs at its own rate. The fleet's closing rate may be
-// lower, and so may the pace that devices and brokers allow.
-func estimateRemaining(tables *fsm.Tables, m *fsm.Move, atOwnRate uint32) uint32 {
+// estimateRemaining returns the seconds that the rest of a move needs. The fleet's closing rate may be lower than
+// the move's, and so may the pace that devices and brokers allow.
+func estimateRemaining(tables *fsm.Tables, m *fsm.Move) uint32 {
 	rate, p := float64(m.Spec.Rate), &m.Progress
+	left := int(p.Total) - int(p.Moved) - int(p.Skipped)
+	if m.Reverting {
+		left = int(p.Moved) - int(p.Reverted)
+	}
+	if !m.State.Open() || left <= 0 {
+		return 0
+	}
 	if closing := tables.Topology().Settings.Closing.Rate(); closing > 0 && p.Live > 0 && m.Spec.Close != fsm.CloseNextConnect {
 		rate = min(rate, float64(closing)*float64(p.Moved)/float64(p.Live))
 	}
 	if pace := measurePace(tables.RecentBatches(0), m); pace > 0 {
 		rate = min(float64(m.Spec.Rate), pace)
 	}
-	return uint32(float64(atOwnRate) * float64(m.Spec.Rate) / rate)
+	return uint32(math.Ceil(float64(left) / rate))
 }
 
 // measurePace returns how many devices a second have had their turn lately. It returns 0 if it cannot tell, and during

@@ -14,9 +14,9 @@ func TestEstimatesComeTrue(t *testing.T) {
 			w.away = 1200 * time.Millisecond
 			w.mu.Unlock()
 			w.Write(&fsm.PutSettings{Closing: &fsm.ClosingChange{PerSecond: &closeRate}})
-			plan, err := w.moves.PlanMove(t.Context(), westToEast(1000))
+			plan, err := w.moves.PlanMove(w.t.Context(), westToEast(1000))
 			if err != nil {
-				t.Fatal(err)
+				w.t.Fatal(err)
 			}
 			began, id := time.Now(), w.start(westToEast(1000))
 			w.until(id, func(m *fsm.Move) bool { return m.Progress.Moved >= 1500 })
@@ -24,7 +24,7 @@ func TestEstimatesComeTrue(t *testing.T) {
 			w.until(id, in(fsm.MoveDone))
 			for since, said := range map[time.Time]uint32{began: plan.Seconds, half: remaining} {
 				if took := time.Since(since).Seconds(); float64(said) < took*0.6-1 || float64(said) > took*1.5+1 {
-					t.Errorf("%s: estimated %d s, took %.1f s on the simulated clock", name, said, took)
+					w.t.Errorf("%s: estimated %d s, took %.1f s on the simulated clock", name, said, took)
 				}
 			}
 		})

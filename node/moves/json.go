@@ -105,21 +105,17 @@ func moveJSON(m *fsm.Move) client.Move {
 		ended := time.UnixMilli(m.Ended).UTC()
 		out.Ended = &ended
 	}
-	left := int(p.Total) - int(p.Moved) - int(p.Skipped)
 	switch {
 	case m.State == fsm.MoveListing:
 		out.Reason = "its list of devices is being written"
 	case m.State == fsm.MoveRunning && m.Reverting:
-		out.State, left = "reverting", int(p.Moved)-int(p.Reverted)
+		out.State = "reverting"
 	}
 	if m.State == fsm.MoveRunning && m.Until != 0 {
 		out.State = "waiting"
 	}
 	if p.Unchecked > 0 && out.Reason == "" {
 		out.Reason = fmt.Sprintf("%d devices counted as offline while a gateway did not answer", p.Unchecked)
-	}
-	if m.State.Open() && left > 0 {
-		out.Progress.Remaining = uint32((left + int(m.Spec.Rate) - 1) / int(m.Spec.Rate))
 	}
 	return out
 }
@@ -148,9 +144,7 @@ func (m *Moves) ListMoves() []client.Move {
 	stopped := m.tables.Topology().Settings.Closing.Stopped
 	for _, move := range slices.Backward(m.tables.Moves()) {
 		item := moveJSON(move)
-		if left := &item.Progress.Remaining; *left > 0 {
-			*left = estimateRemaining(m.tables, move, *left)
-		}
+		item.Progress.Remaining = estimateRemaining(m.tables, move)
 		if move.State == fsm.MoveRunning && move.Spec.Close != fsm.CloseNextConnect && stopped {
 			item.Reason = `--stop-closing holds connected devices until "turnout settings set --resume-closing"`
 		}

@@ -67,6 +67,7 @@ func (m *Moves) startPlan(ctx context.Context, p *plan, by *fsm.Author) (client.
 		return client.Move{}, res, fsm.NewError(fsm.CodeUnknown, "", "the move is gone")
 	}
 	out := moveJSON(move)
+	out.Progress.Remaining = estimateRemaining(m.tables, move)
 	if opens := opening(p.spec.Window, time.Now()); out.State == "running" && !opens.IsZero() { // which the leader is about to find out
 		out.State, out.Reason = "waiting", outside(opens)
 	}
