@@ -28,7 +28,7 @@ export GOFLAGS := -trimpath $(filter-out -trimpath,$(shell $(GO) env GOFLAGS 2>/
 # Tests marked parallel wait for timers, elections and slow peers, not for processors.
 WAITING := -parallel 8
 TWO_AT_A_TIME = +$(MAKE) --no-print-directory --keep-going --jobs 2
-TEST_TAGS := integration,chaos
+TEST_TAGS := integration,chaos,scale
 APART    := -exec '$(CURDIR)/test/apart'
 
 # Tests that need Kubernetes, chromedp or FUSE are separate modules, so that users of api/client do not inherit those.
@@ -189,6 +189,22 @@ one-broker-long: build ## the same with new seeds for hours, JUDGETIME=2h; faili
 
 compare: build ## the table of docs/reference/benchmarks.md, beside HAProxy: about 40 minutes; COMPARE=quick about 6
 	$(GO) run $(APART) ./test/compare -quick=$(if $(filter quick,$(COMPARE)),true,false) $(COMPAREFLAGS)
+
+.PHONY: scale scale-real scale-simulated scale-programs
+SCALE = test/apart build/scale
+
+scale: ## 180,000 real and 3 million simulated sessions, about 10 minutes and 12 GB (docs/reference/scale.md)
+	$(MAKE) --no-print-directory --keep-going --jobs 1 scale-real scale-simulated
+
+scale-programs:
+	$(STATIC) -tags scale -o build/turnout-scale ./cmd/turnout
+	$(GO) build -o build/ ./test/scale
+
+scale-real: scale-programs
+	$(SCALE) -gateways 20 -sessions 9000 -connect-rate 4000 -move 60000 -move-rate 2000 $(SCALEFLAGS)
+
+scale-simulated: scale-programs
+	$(SCALE) -simulated -sessions 1000000 -stop 50s -targets $(SCALEFLAGS)
 
 image: build ## container image FROM scratch; needs a docker engine, Debian's ca-certificates (or CA_BUNDLE), no registry
 	@test -s $(CA_BUNDLE) || { echo "$(CA_BUNDLE) is not there: install ca-certificates, or name a file of PEM certificates by CA_BUNDLE"; exit 1; }

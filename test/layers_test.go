@@ -74,7 +74,7 @@ var rooms = map[string]room{
 	"node/signedhttp":    {[]string{"node/peer/durable", "proxy/textfile"}, "signed requests, whatever they say"},
 	"node/upgrade":       {[]string{"api/client", "proxy/listen"}, "processes and sockets; sessions and tables are opaque to it"},
 	"node/filewatch":     {nil, "ground floor: it compares files and calls back; what is in them is for others to read"},
-	"cmd/turnout":        {[]string{"internal/memory", "cmd/turnout/internal/pcap", "node", "node/upgrade", "api/client", "api/devicelist", "api/fleetfile", "api/yamlfile", "proxy/textfile"}, "the CLI is a client, and reads the files of people; only serve reaches into the product, through node"},
+	"cmd/turnout":        {[]string{"internal/scaleagent", "internal/memory", "cmd/turnout/internal/pcap", "node", "node/upgrade", "api/client", "api/devicelist", "api/fleetfile", "api/yamlfile", "proxy/textfile"}, "the CLI is a client, and reads the files of people; only serve reaches into the product, through node"},
 	"cmd/turnout-bench":  {[]string{"proxy/application/packet", "proxy/mqtt"}, "the load generator knows the wire and nothing of what it measures"},
 	"cmd/turnout-demo":   {[]string{"api/client", "test/harness", "test/harness/fleet"}, "the demo plays user, with test brokers"},
 	"test/harness":       {nil, "brokers and clients as the outside world sees them"},
@@ -150,7 +150,9 @@ var rooms = map[string]room{
 	"node/internal/tracing":     {[]string{"api", "api/client", "fsm", "node/internal/rpc", "node/internal/sleep", "proxy"}, "it collects the lines of all gateways, and never sees a secret"},
 	"cmd/turnout/internal/pcap": {[]string{"api/client"}, "a file format for the lines of a trace"},
 
-	"internal/seam": {nil, "the product knows the hooks of the scale test, not what fills them"},
+	"internal/scaleagent": {[]string{"internal/seam"}, "it plays the kernel, and knows nothing else of a gateway"},
+	"test/scale":          {[]string{"api/client", "internal/scaleagent", "test/harness"}, "it judges by what devices, brokers and a webhook receiver see"},
+	"internal/seam":       {nil, "the product knows the hooks of the scale test, not what fills them"},
 
 	"test/onebroker": {[]string{"api/client", "test/harness"}, "it judges the program from outside, as clients and an operator see it"},
 
