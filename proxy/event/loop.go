@@ -176,13 +176,20 @@ func (l *Loop) serveReady() {
 	l.spare = round[:0]
 }
 
+// maxPosted is how many posted functions run in one round. A stop posts one for each session.
+const maxPosted = 256
+
 // runPosted runs what was posted and closes a loop that has to stop. What was posted before that still runs.
 func (l *Loop) runPosted() {
 	l.mu.Lock()
 	round := l.posted
-	l.posted = l.ran[:0]
-	l.closed = l.stopped
-	l.waiting.Store(false)
+	if len(round) > maxPosted && !l.stopped {
+		round, l.posted = append(l.ran[:0], round[:maxPosted]...), dropFirst(round, maxPosted)
+	} else {
+		l.posted = l.ran[:0]
+		l.closed = l.stopped
+		l.waiting.Store(false)
+	}
 	l.mu.Unlock()
 	for i, f := range round {
 		round[i] = nil
@@ -194,6 +201,15 @@ func (l *Loop) runPosted() {
 	l.mu.Lock()
 	l.ran = round[:0]
 	l.mu.Unlock()
+}
+
+// dropFirst returns a list without its first n functions. A short rest leaves the large array to the collector.
+func dropFirst(posted []func(), n int) []func() {
+	clear(posted[:n])
+	if posted = posted[n:]; len(posted) <= n {
+		return append([]func(){}, posted...)
+	}
+	return posted
 }
 
 // register makes connections of this round known to the poller. It comes late so that what could be read and sent at once
