@@ -5,7 +5,7 @@ package proxy
 import (
 	"syscall"
 
-	"github.com/turnout-mqtt/turnout/internal/seam"
+	"github.com/turnout-mqtt/turnout/proxy/internal/seam"
 )
 
 // sparedDescriptors are left to the rest of the process: peers, files, requests of the API.

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"syscall"
 
-	"github.com/turnout-mqtt/turnout/internal/seam"
+	"github.com/turnout-mqtt/turnout/proxy/internal/seam"
 )
 
 // Dial begins to connect. A local address that is not zero is bound first; with its port 0 the kernel chooses one that is

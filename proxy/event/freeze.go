@@ -1,7 +1,7 @@
 package event
 
 import (
-	"github.com/turnout-mqtt/turnout/internal/seam"
+	"github.com/turnout-mqtt/turnout/proxy/internal/seam"
 	"github.com/turnout-mqtt/turnout/proxy/tlsrecord"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/turnout-mqtt/turnout/internal/seam"
+	"github.com/turnout-mqtt/turnout/proxy/internal/seam"
 	"github.com/turnout-mqtt/turnout/proxy/tlsrecord"
 )
 

@@ -3,7 +3,7 @@ package event
 import (
 	"net/netip"
 
-	"github.com/turnout-mqtt/turnout/internal/seam"
+	"github.com/turnout-mqtt/turnout/proxy/internal/seam"
 )
 
 // This file connects the loops to the simulated sockets of the scale test; see package seam.

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/turnout-mqtt/turnout/internal/seam"
+	"github.com/turnout-mqtt/turnout/proxy/internal/seam"
 )
 
 // socket is what both pollers have in common: calls that never block. It may be used by one goroutine at a time, the loop or

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	agent "github.com/turnout-mqtt/turnout/internal/scaleagent"
+	"github.com/turnout-mqtt/turnout/test/scale/agent"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/api/client"
-	agent "github.com/turnout-mqtt/turnout/internal/scaleagent"
+	"github.com/turnout-mqtt/turnout/test/scale/agent"
 )
 
 // maxWork is the target for the CPU time of one round of an event loop.

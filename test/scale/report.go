@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	agent "github.com/turnout-mqtt/turnout/internal/scaleagent"
+	"github.com/turnout-mqtt/turnout/test/scale/agent"
 )
 
 const legend = `seconds    until all devices are back and the webhook's receiver is right about each

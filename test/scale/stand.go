@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/api/client"
-	agent "github.com/turnout-mqtt/turnout/internal/scaleagent"
 	"github.com/turnout-mqtt/turnout/test/harness"
+	"github.com/turnout-mqtt/turnout/test/scale/agent"
 )
 
 const pollPause = 250 * time.Millisecond

@@ -6,7 +6,7 @@ import (
 	"net"
 	"os"
 
-	agent "github.com/turnout-mqtt/turnout/internal/scaleagent"
+	"github.com/turnout-mqtt/turnout/test/scale/agent"
 )
 
 // workerSessions is how many devices a worker plays. It has about as many at its brokers, and stays below 20,000 open

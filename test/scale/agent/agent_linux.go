@@ -1,4 +1,4 @@
-package scaleagent
+package agent
 
 import (
 	"fmt"
@@ -8,34 +8,27 @@ import (
 	"runtime/pprof"
 	"strconv"
 	"syscall"
-
-	"github.com/turnout-mqtt/turnout/internal/seam"
 )
 
-// Install fills the seam as the driver's environment variables say. The process ends with the driver.
-func Install() error {
+// Start connects to the driver that the environment names; link is nil without one. sockets is nil unless the driver
+// wants them simulated, with numbers from firstSocket. The process ends with the driver.
+func Start(firstSocket int32) (link *Link, sockets *Network, err error) {
 	driver := os.Getenv("SCALE_DRIVER")
 	if driver == "" {
-		return nil
+		return nil, nil, nil
 	}
 	port, err := strconv.ParseUint(os.Getenv("SCALE_PORT"), 10, 16)
 	if err != nil {
-		return fmt.Errorf("read SCALE_PORT: %w", err)
+		return nil, nil, fmt.Errorf("read SCALE_PORT: %w", err)
 	}
 	conn, err := net.Dial("unix", driver)
 	if err != nil {
-		return fmt.Errorf("dial driver: %w", err)
+		return nil, nil, fmt.Errorf("dial driver: %w", err)
 	}
-	link := NewLink(conn)
+	link = NewLink(conn)
 	link.Send(Hello, uint16(port), uint32(os.Getpid()))
-	seam.MeterLoop = func(post func(func()) bool) seam.Meter {
-		m := &meter{link: link, files: map[int]int{}}
-		go m.probeLoop(post)
-		return m
-	}
-	sockets := &network{link: link, carrier: syscall.Stdin}
 	if os.Getenv("SCALE_SIMULATED") == "true" {
-		seam.Sockets = sockets
+		sockets = &Network{link: link, first: firstSocket, carrier: syscall.Stdin}
 	}
 	go func() {
 		link.Receive(func(m Message) {
@@ -47,7 +40,7 @@ func Install() error {
 		})
 		os.Exit(1)
 	}()
-	return nil
+	return link, sockets, nil
 }
 
 func beginProfile(path string) {

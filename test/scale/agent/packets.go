@@ -1,4 +1,4 @@
-package scaleagent
+package agent
 
 import (
 	"bytes"

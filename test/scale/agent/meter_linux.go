@@ -1,4 +1,4 @@
-package scaleagent
+package agent
 
 import (
 	"bytes"
@@ -16,21 +16,28 @@ const (
 	minReported = time.Millisecond
 )
 
-// meter implements seam.Meter. It keeps each round on one thread, so that the kernel's counters for that thread tell the
+// Meter implements seam.Meter. It keeps each round on one thread, so that the kernel's counters for that thread tell the
 // loop's own work from its wait for a CPU.
-type meter struct {
+type Meter struct {
 	link         *Link
 	files        map[int]int // by thread: the descriptor of its schedstat
 	began        time.Time
 	work, queued time.Duration // of the thread, at began
 }
 
-func (m *meter) BeginRound() {
+// StartMeter measures the loop with this Post until the loop closes.
+func StartMeter(link *Link, post func(func()) bool) *Meter {
+	m := &Meter{link: link, files: map[int]int{}}
+	go m.probeLoop(post)
+	return m
+}
+
+func (m *Meter) BeginRound() {
 	runtime.LockOSThread()
 	m.queued, m.work, m.began = m.readQueueTime(), readThreadTime(), time.Now()
 }
 
-func (m *meter) EndRound() {
+func (m *Meter) EndRound() {
 	defer runtime.UnlockOSThread()
 	if took := time.Since(m.began); took >= minReported {
 		m.reportTime(Work, readThreadTime()-m.work)
@@ -39,14 +46,14 @@ func (m *meter) EndRound() {
 	}
 }
 
-func (m *meter) reportTime(kind Kind, d time.Duration) {
+func (m *Meter) reportTime(kind Kind, d time.Duration) {
 	if d >= minReported {
 		m.link.Send(kind, 0, uint32(d.Microseconds()))
 	}
 }
 
 // probeLoop runs until the loop closes.
-func (m *meter) probeLoop(post func(func()) bool) {
+func (m *Meter) probeLoop(post func(func()) bool) {
 	for range time.Tick(probePause) {
 		if asked := time.Now(); !post(func() { m.reportTime(Pause, time.Since(asked)) }) {
 			return
@@ -61,7 +68,7 @@ func readThreadTime() time.Duration {
 }
 
 // readQueueTime returns how long this thread has waited for a CPU, 0 if the kernel does not tell.
-func (m *meter) readQueueTime() time.Duration {
+func (m *Meter) readQueueTime() time.Duration {
 	thread := unix.Gettid()
 	fd, ok := m.files[thread]
 	if !ok {

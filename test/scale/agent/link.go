@@ -1,7 +1,7 @@
-// Package scaleagent is the part of the scale test that runs inside a gateway: it measures the event loops, and can
+// Package agent is the part of the scale test that runs inside a gateway: it measures the event loops, and can
 // simulate the sockets of devices and brokers. The driver in test/scale directs it over a [Link]. Only a build with the
 // tag "scale" contains it.
-package scaleagent
+package agent
 
 import (
 	"bufio"

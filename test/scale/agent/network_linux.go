@@ -1,18 +1,17 @@
-package scaleagent
+package agent
 
 import (
 	"encoding/binary"
 	"net/netip"
 	"sync"
 	"syscall"
-
-	"github.com/turnout-mqtt/turnout/internal/seam"
 )
 
-// network implements seam.Network. A device sends its CONNECT and then stays silent. A broker accepts everybody. Both
+// Network implements seam.Network. A device sends its CONNECT and then stays silent. A broker accepts everybody. Both
 // answer at once, and close when the gateway does.
-type network struct {
+type Network struct {
 	link    *Link
+	first   int32 // lowest socket number
 	carrier int
 
 	accepting sync.Mutex // guards accept; taken before mu
@@ -34,7 +33,7 @@ type socket struct {
 	ended  bool
 }
 
-func (n *network) addSocket(s socket) int32 {
+func (n *Network) addSocket(s socket) int32 {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	fd := n.free
@@ -44,7 +43,7 @@ func (n *network) addSocket(s socket) int32 {
 		if n.used%pageSize == 0 {
 			n.pages = append(n.pages, new([pageSize]socket))
 		}
-		fd = seam.FirstSocket + n.used
+		fd = n.first + n.used
 		n.used++
 	}
 	*n.findSocket(fd) = s
@@ -52,8 +51,8 @@ func (n *network) addSocket(s socket) int32 {
 }
 
 // findSocket needs n.mu.
-func (n *network) findSocket(fd int32) *socket {
-	fd -= seam.FirstSocket
+func (n *Network) findSocket(fd int32) *socket {
+	fd -= n.first
 	return &n.pages[fd/pageSize][fd%pageSize]
 }
 
@@ -63,7 +62,7 @@ func (s *socket) tellLoop() {
 	}
 }
 
-func (n *network) connectDevice(device uint32) {
+func (n *Network) connectDevice(device uint32) {
 	n.accepting.Lock()
 	defer n.accepting.Unlock()
 	if n.accept == nil {
@@ -74,7 +73,7 @@ func (n *network) connectDevice(device uint32) {
 	n.accept(n.addSocket(socket{device: device, unread: true}), netip.AddrPortFrom(ip, uint16(1024+device%60_001)))
 }
 
-func (n *network) Listen(accept func(int32, netip.AddrPort)) {
+func (n *Network) Listen(accept func(int32, netip.AddrPort)) {
 	n.accepting.Lock()
 	defer n.accepting.Unlock()
 	if n.accept = accept; accept != nil {
@@ -82,9 +81,9 @@ func (n *network) Listen(accept func(int32, netip.AddrPort)) {
 	}
 }
 
-func (n *network) Dial(to netip.AddrPort) int32 { return n.addSocket(socket{broker: to.Port()}) }
+func (n *Network) Dial(to netip.AddrPort) int32 { return n.addSocket(socket{broker: to.Port()}) }
 
-func (n *network) Watch(fd int32, ready func(bool)) {
+func (n *Network) Watch(fd int32, ready func(bool)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	s := n.findSocket(fd)
@@ -92,7 +91,7 @@ func (n *network) Watch(fd int32, ready func(bool)) {
 	s.tellLoop()
 }
 
-func (n *network) Receive(fd int32, p []byte) (int, bool) {
+func (n *Network) Receive(fd int32, p []byte) (int, bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	s := n.findSocket(fd)
@@ -105,7 +104,7 @@ func (n *network) Receive(fd int32, p []byte) (int, bool) {
 	return len(AppendConnect(p[:0], s.device)), true
 }
 
-func (n *network) Send(fd int32, p []byte) {
+func (n *Network) Send(fd int32, p []byte) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	s := n.findSocket(fd)
@@ -121,7 +120,7 @@ func (n *network) Send(fd int32, p []byte) {
 	s.tellLoop()
 }
 
-func (n *network) Shutdown(fd int32) {
+func (n *Network) Shutdown(fd int32) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	s := n.findSocket(fd)
@@ -137,26 +136,26 @@ func (n *network) Shutdown(fd int32) {
 	s.tellLoop()
 }
 
-func (n *network) Close(fd int32) {
+func (n *Network) Close(fd int32) {
 	n.Watch(fd, nil)
 	n.Shutdown(fd)
 	n.Release(fd)
 }
 
-func (n *network) Release(fd int32) {
+func (n *Network) Release(fd int32) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	*n.findSocket(fd), n.free = socket{device: uint32(n.free)}, fd
 }
 
-func (n *network) Export(fd int32, b []byte) ([]byte, int) {
+func (n *Network) Export(fd int32, b []byte) ([]byte, int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	s := n.findSocket(fd)
 	return binary.BigEndian.AppendUint64(b, uint64(s.broker)<<32|uint64(s.device)), n.carrier
 }
 
-func (n *network) Import(b []byte, carrier int) ([]byte, int) {
+func (n *Network) Import(b []byte, carrier int) ([]byte, int) {
 	_ = syscall.Close(carrier) // nothing was written
 	rest, state := b[:len(b)-8], binary.BigEndian.Uint64(b[len(b)-8:])
 	return rest, int(n.addSocket(socket{broker: uint16(state >> 32), device: uint32(state)}))
