@@ -32,7 +32,7 @@ var remedies = map[string]string{
 	AlarmMemory:       "Find the clients with turnout refusal list or turnout application list, or give the gateway more memory.",
 	AlarmWebhook:      "Repair the receiver of the webhook; events that still wait are sent within 15 s.",
 	AlarmMove:         "Repair what keeps the devices from arriving, then resume the move or revert it.",
-	AlarmLocalStandby: "Bring back most voters, or the network to them. Until then, other gateways may use the other cluster.",
+	AlarmLocalStandby: "Bring back most voters, or the network to them; until then, other gateways may use the other cluster.",
 	AlarmStandby:      "Repair the brokers of the cluster, or the network to them; the devices return by themselves.",
 
 	AlarmApplicationLeg:   "Repair the broker or the application's rights there; turnout application show has the cause.",
