@@ -83,6 +83,8 @@ type Options struct {
 	Rules Rules
 	// Moves may be nil: then there are none, and none can be started.
 	Moves Moves
+	// Rebalancer may be nil: then the gateways cannot be rebalanced.
+	Rebalancer Rebalancer
 	// StoredSessions may be nil: then none can be deleted.
 	StoredSessions StoredSessions
 	// CheckIdentity tells whether an identity template can be used; nil takes what the tables take. Its error's text is not passed on.
@@ -204,6 +206,7 @@ func (a *API) routes() error {
 	a.registerNodes()
 	a.registerRules()
 	a.registerMoves()
+	a.registerBalance()
 	a.registerNodeFailures()
 	a.registerAlarms()
 	a.registerAlarmHistory()

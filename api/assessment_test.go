@@ -22,6 +22,7 @@ func TestEveryWriteHasAnAssessmentOrAReason(t *testing.T) {
 		"delete-gateway": gateways, "drain-gateway": gateways, "upgrade-gateway": gateways, "create-invite": gateways,
 		"revoke-invite": gateways,
 		"close-session": reconnect, "close-device-session": reconnect, "close-duplicates": reconnect,
+		"start-rebalance": reconnect, "stop-rebalance": "it closes nothing",
 		"delete-stored-session": "deleting that session is its only purpose",
 	}
 	var doc struct {

@@ -183,6 +183,7 @@ func specFrom(in *client.ClusterSpec) fsm.ClusterSpec {
 	s.Sharing = in.Sharing
 	s.NotSticky = in.Sticky != nil && !*in.Sticky
 	s.MaxDevices, s.NewDevicesPerSecond = in.MaxDevices, in.NewDevicesPerSecond
+	s.Capacity = in.Capacity
 	s.CarrySessions = in.CarrySessions
 	for _, template := range in.DeviceSubscriptions {
 		s.DeviceSubscriptions = append(s.DeviceSubscriptions, fsm.SubscriptionTemplate(template))
@@ -210,6 +211,7 @@ func specJSON(s *fsm.ClusterSpec) client.ClusterSpec {
 		ProxyProtocol: s.ProxyProtocol, ConnectsPerSecond: s.ConnectsPerSecond, NodeConnectsPerSecond: s.NodeConnectsPerSecond,
 		DeviceLimits: client.DeviceLimits(s.DeviceLimits),
 		Sticky:       &sticky, Sharing: s.Sharing, MaxDevices: s.MaxDevices, NewDevicesPerSecond: s.NewDevicesPerSecond,
+		Capacity:         s.Capacity,
 		ReturnsPerSecond: s.ReturnsPerSecond, CarrySessions: s.CarrySessions,
 		Standby: string(s.Standby), StandbyAfterSeconds: s.StandbyAfter, StandbyReturnSeconds: s.StandbyReturn,
 		StandbyWithoutQuorum: s.StandbyWithoutQuorum,

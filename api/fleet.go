@@ -71,6 +71,7 @@ func settingsPatchJSON(topo *fsm.Topology) *client.SettingsPatch {
 		Identity:     new(topo.Settings.Identity),
 		Closing:      &client.ClosingPatch{PerSecond: &closing.PerSecond, Stopped: &closing.Stopped},
 		Expiry:       &client.ExpiryPatch{Days: &expiry.Days, Never: &expiry.Never, PerDay: &expiry.PerDay},
+		Rebalance:    rebalanceSettingsJSON(topo),
 		DeviceTopics: &topics.DeviceTopics, OtherTopics: &topics.OtherTopics,
 	}
 }

@@ -33,7 +33,7 @@ var replaceable = map[string]struct {
 		proxy_protocol connects_per_second node_connects_per_second sticky max_devices new_devices_per_second`,
 		`{"driver":"static","addresses":{"e1":"h:1"},"management_ca":"env:CA","return_home":false,"returns_per_second":7,
 		"device_limits":{"mode":"report"},
-		"carry_sessions":true,"device_subscriptions":["to/{key}"],"tls":{"cert":"env:CERT","key":"env:KEY","hand_over":true},
+		"capacity":9,"carry_sessions":true,"device_subscriptions":["to/{key}"],"tls":{"cert":"env:CERT","key":"env:KEY","hand_over":true},
 		"channel":{"kind":"mqtt","url":"mqtts://h:1","ca":"env:CA","reply_topic":"r/{key}","reply_credential":"env:R"},
 		"sharing":"shared","standby":"west","standby_after_seconds":20,"standby_return_seconds":30,"standby_without_quorum":true}`,
 	},

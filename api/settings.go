@@ -66,7 +66,7 @@ func (a *API) getSettings(context.Context, *struct{}) (*answer[client.Settings],
 	s := topo.Settings
 	return record(index, s.Version, client.Settings{
 		ClusterID: s.ClusterID, Identity: s.Identity, Version: s.Version, Closing: closingJSON(s.Closing), Expiry: expiryJSON(topo),
-		Topics: topicsJSON(topo),
+		Topics: topicsJSON(topo), Rebalance: rebalanceSettingsJSON(topo),
 	}), nil
 }
 
@@ -93,6 +93,7 @@ func (a *API) patchSettings(ctx context.Context, in *patchSettingsInput) (*answe
 	}
 	closing, expiry := in.Body.Closing, in.Body.Expiry
 	if in.Body.Identity == nil && in.Body.DeviceTopics == nil && in.Body.OtherTopics == nil &&
+		rebalanceChangeFrom(in.Body.Rebalance) == nil &&
 		(closing == nil || *closing == client.ClosingPatch{}) && (expiry == nil || *expiry == client.ExpiryPatch{}) {
 		return nil, unprocessable("body", "must have at least one field to change")
 	}
@@ -110,7 +111,7 @@ const identityRule = "must be a template of {client_id}, {username}, {password_h
 // settingsFrom returns the command for a change of settings.
 func settingsFrom(patch *client.SettingsPatch) *fsm.PutSettings {
 	closing, expiry := patch.Closing, patch.Expiry
-	cmd := &fsm.PutSettings{Identity: patch.Identity, Force: patch.Force}
+	cmd := &fsm.PutSettings{Identity: patch.Identity, Force: patch.Force, Rebalance: rebalanceChangeFrom(patch.Rebalance)}
 	copyTopics(cmd, patch)
 	if closing != nil {
 		cmd.Closing = &fsm.ClosingChange{PerSecond: closing.PerSecond, Stopped: closing.Stopped}

@@ -53,7 +53,7 @@ func New(c Config, o Options) (*Node, error) {
 	mux := rpc.Mux{}
 	for _, build := range []func(Options, rpc.Mux) error{
 		n.buildMemory, n.buildPeer, n.buildDuties, n.buildUpstream, n.buildLedger, n.buildWebhook, n.buildTickets, n.buildProxy, n.buildFleet,
-		n.buildCommands, n.buildApplications, n.buildHistory, n.buildTransit, n.buildAPI,
+		n.buildBalancer, n.buildCommands, n.buildApplications, n.buildHistory, n.buildTransit, n.buildAPI,
 	} {
 		if err := build(o, mux); err != nil {
 			return nil, err
@@ -207,6 +207,7 @@ func (n *Node) buildAPI(o Options, mux rpc.Mux) (err error) {
 		AlarmHistory:   n.history,
 		Offenders:      n.offenders,
 		SharedTopics:   n.sharing,
+		Rebalancer:     n.balancer,
 		StoredSessions: storedSessions{commander: n.commander, tables: n.tables, locator: n.locator},
 	})
 	return err

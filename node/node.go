@@ -27,6 +27,7 @@ import (
 	"github.com/turnout-mqtt/turnout/node/internal/legacy"
 	"github.com/turnout-mqtt/turnout/node/internal/locator"
 	"github.com/turnout-mqtt/turnout/node/internal/offenders"
+	"github.com/turnout-mqtt/turnout/node/internal/rebalance"
 	"github.com/turnout-mqtt/turnout/node/internal/sharing"
 	"github.com/turnout-mqtt/turnout/node/internal/tickets"
 	"github.com/turnout-mqtt/turnout/node/ledger"
@@ -98,6 +99,7 @@ type Node struct {
 	expiry    *duty.Expiry
 	offenders *offenders.Service
 	moves     *moves.Moves
+	balancer  *rebalance.Balancer
 	assessor  *assess.Assessor
 	fence     *ledger.Fence
 	ledger    *ledger.Ledger
@@ -202,6 +204,9 @@ func (n *Node) openListeners(ctx context.Context) (context.Context, error) {
 	sets := &duty.Sets{Tables: n.tables, SetAlarm: n.alarmSetter(peer.AlarmSubscriptionSets)}
 	n.wg.Go(func() { n.peer.RunWhileLeader(duties, sets.Lead) })
 	n.wg.Go(func() { n.peer.RunWhileLeader(duties, n.moves.Lead) })
+	n.wg.Go(func() { n.peer.RunWhileLeader(duties, n.balancer.Lead) })
+	capacity := &duty.Capacity{Tables: n.tables, CountSessions: n.fleet.ClusterSessions, SetAlarm: n.alarmSetter(peer.AlarmCapacity)}
+	n.wg.Go(func() { n.peer.RunWhileLeader(duties, capacity.Lead) })
 	n.wg.Go(func() {
 		n.peer.RunWhileLeader(duties, func(ctx context.Context) {
 			if err := n.manager.Run(ctx); err != nil {

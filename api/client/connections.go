@@ -10,7 +10,7 @@ import (
 type Connection struct {
 	Event       string              `json:"event" enum:"refused,connected,ended"`
 	Reason      string              `json:"reason" doc:"One of a fixed set; docs/reference/refusals.md explains those of refused devices"`
-	Detail      string              `json:"detail,omitempty" doc:"With the reason moved: reassigned, blocked, node_drained, node_lost, return_home, return_from_standby or session_elsewhere"`
+	Detail      string              `json:"detail,omitempty" doc:"With the reason moved: reassigned, blocked, node_drained, node_lost, rebalanced, return_home, return_from_standby or session_elsewhere"`
 	Cause       string              `json:"cause" doc:"The reason in words"`
 	Count       uint32              `json:"count" doc:"How many times it happened"`
 	First       time.Time           `json:"first" doc:"The first time, by the gateway's clock"`

@@ -49,6 +49,8 @@ type MoveSpec struct {
 	Window   string     `json:"window,omitempty" doc:"Time of day in which it runs, in UTC" example:"22:00-05:00"`
 	Arrive   uint32     `json:"arrive_seconds,omitempty" minimum:"1" doc:"Time in which a device that was connected has to arrive at its new home. Default: 60"`
 	Force    bool       `json:"force,omitempty" doc:"Do not wait for the subscriptions of persistent applications"`
+
+	PlacedOnly bool `json:"placed_only,omitempty" doc:"Only devices that the policy placed: not assigned or blocked ones, nor those of routing rules"`
 }
 
 // MoveWave is a first part of a move, after which it waits to see whether all is well.

@@ -32,6 +32,8 @@ type Settings struct {
 	Closing ClosingSettings `json:"closing" doc:"Bound of all closing of sessions, but that by a gateway which drains or stops"`
 	Expiry  ExpirySettings  `json:"expiry" doc:"When bindings of devices that are not seen any more go"`
 	Topics  *TopicSettings  `json:"topics,omitempty" doc:"Where the messages of applications go"`
+
+	Rebalance *RebalanceSettings `json:"rebalance,omitempty" doc:"How sessions are spread over the gateways"`
 }
 
 // ClosingSettings bound how sessions are closed whose device was moved or blocked, and those that somebody asks to end.
@@ -58,6 +60,8 @@ type SettingsPatch struct {
 
 	DeviceTopics *[]string    `json:"device_topics,omitempty" doc:"Templates with {key}; empty: the default"`
 	OtherTopics  *OtherTopics `json:"other_topics,omitempty" doc:"For messages of applications that name no device"`
+
+	Rebalance *RebalanceSettings `json:"rebalance,omitempty" doc:"How sessions are spread over the gateways"`
 }
 
 // ClosingPatch changes ClosingSettings; what is left out stays.

@@ -30,6 +30,7 @@ type ClusterSpec struct {
 
 	Sharing             string `json:"sharing,omitempty" since:"3" doc:"shared: the nodes share messages and sessions. separate: each is a broker of its own. Left out: by the driver"`
 	Sticky              *bool  `json:"sticky,omitempty" doc:"Devices are recorded and return to their node; false, for brokers that share all sessions: the consistent hash decides each time and nothing is written. Left out: true"`
+	Capacity            uint32 `json:"capacity,omitempty" since:"4" doc:"Devices that the brokers can serve. An alarm is raised at 80 %; nothing is refused. 0 or left out: max_devices"`
 	MaxDevices          uint32 `json:"max_devices,omitempty" doc:"Devices in this cluster from which on new ones are served but not recorded; 0 or left out: no bound"`
 	NewDevicesPerSecond uint32 `json:"new_devices_per_second,omitempty" doc:"New devices that are recorded in a second, by all gateways together, 1 to 1000000; more are served but not recorded. 0 or left out: no bound"`
 

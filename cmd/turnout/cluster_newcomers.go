@@ -11,6 +11,7 @@ type newcomerFlags struct {
 	sticky           bool
 	sharing          string
 	most, newDevices uint32
+	capacity         uint32
 }
 
 func (k *newcomerFlags) add(c *cobra.Command) {
@@ -19,6 +20,7 @@ func (k *newcomerFlags) add(c *cobra.Command) {
 	choiceFlag(c, &k.sharing, "sharing", "",
 		"whether the nodes share messages and sessions; by default they do if a management API lists them",
 		"shared", "separate", "default")
+	f.Uint32Var(&k.capacity, "capacity", 0, "`NUMBER` of devices that the brokers can serve; an alarm is raised at 80 %, and nothing is refused; 0 means --max-devices")
 	f.Uint32Var(&k.most, "max-devices", 0, "maximum `NUMBER` of recorded devices; further devices are served but not recorded; 0 means no limit")
 	f.Uint32Var(&k.newDevices, "new-devices-per-second", 0, "maximum `NUMBER` of new devices that all gateways together record per second; further devices are served but not recorded; 0 means no limit")
 }
@@ -32,6 +34,9 @@ func (k *newcomerFlags) layOver(spec *client.ClusterSpec, changed func(string) b
 		if spec.Sharing = k.sharing; k.sharing == "default" {
 			spec.Sharing = ""
 		}
+	}
+	if changed("capacity") {
+		spec.Capacity = k.capacity
 	}
 	if changed("max-devices") {
 		spec.MaxDevices = k.most
@@ -47,6 +52,9 @@ func newcomerFields(s client.ClusterSpec) (fields []field) {
 		fields = append(fields, field{"sticky", "no"})
 	}
 	fields = append(fields, field{"sharing", s.Sharing})
+	if s.Capacity > 0 {
+		fields = append(fields, field{"capacity", number(s.Capacity)})
+	}
 	if s.MaxDevices > 0 {
 		fields = append(fields, field{"max devices", number(s.MaxDevices)})
 	}

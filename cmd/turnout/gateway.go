@@ -12,7 +12,7 @@ import (
 )
 
 func (a *app) gatewayCommand() *cobra.Command {
-	return group("gateway", "The gateways of this cluster", a.gatewayList(), a.gatewayCertificates(),
+	return group("gateway", "The gateways of this cluster", a.gatewayList(), a.gatewayCertificates(), a.gatewayRebalance(),
 		a.gatewayInvite(), a.gatewayUpgrade(), a.gatewayDrain(), a.gatewayRemove(), a.gatewayInitTLS(), a.gatewayRecover())
 }
 

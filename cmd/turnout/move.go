@@ -14,7 +14,7 @@ import (
 )
 
 func (a *app) moveCommand() *cobra.Command {
-	return group("move", "Moves of many devices to another cluster", a.moveStart(), a.moveList(), a.moveShow(),
+	return group("move", "Moves of many devices to another cluster", a.movePlan(), a.moveStart(), a.moveList(), a.moveShow(),
 		a.moveAction("pause", "Pause a move; devices that have moved stay where they are", "paused", false),
 		a.moveAction("resume", "Go on with a move that was paused or has stopped itself", "goes on", true),
 		a.moveAction("cancel", "End a move; devices that have moved stay where they are", "cancelled", false),
@@ -197,6 +197,9 @@ func moveText(m *client.Move) string {
 	}
 	if m.From != "" {
 		what += " from " + strings.TrimSpace(m.From+" "+m.FromNode)
+	}
+	if m.PlacedOnly {
+		what += " that the policy placed"
 	}
 	if m.Prefix != "" {
 		what += " with prefix " + cell(m.Prefix)

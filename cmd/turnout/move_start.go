@@ -104,6 +104,7 @@ The move stops itself if more than 5 % (and at least 20) of the connected device
 	f.StringVar(&spec.Prefix, "prefix", "", "only devices whose key begins with `TEXT`")
 	f.StringVar(&spec.Pattern, "pattern", "", "only devices whose key matches this `PATTERN`: * stands for any text, and /.../ is a regular expression (RE2)")
 	f.StringVar(&percent, "percent", "", "only this `SHARE` of the devices, the same ones each time")
+	f.BoolVar(&spec.PlacedOnly, "placed-only", false, "only devices that the policy placed: not assigned or blocked ones, nor those of routing rules")
 	f.StringVar(&keys, "keys", "", "only the devices in this `FILE`; - is standard input")
 	form.add(c)
 	pace.add(c)
@@ -222,7 +223,7 @@ func (a *app) reportStartedMove(
 // leftOut says why devices stay, in the order in which the reasons are printed.
 var leftOut = [][2]string{
 	{"at_target", "are there already"}, {"elsewhere", "are in another cluster"}, {"pinned", "are pinned to a node"}, {"rule", "are led elsewhere by a routing rule"},
-	{"moving", "belong to another move"}, {"unknown", "have no record"},
+	{"moving", "belong to another move"}, {"unknown", "have no record"}, {"not_placed", "are assigned, blocked or placed by a rule"},
 }
 
 func (a *app) printPlan(ctx context.Context, cl *client.Client, verb string, spec *client.MoveSpec, p *client.MovePlan) error {

@@ -30,6 +30,7 @@ func (a *app) settingsShow() *cobra.Command {
 		fields := append([]field{
 			{"cluster id", s.ClusterID}, {"identity", s.Identity}, {"closing", closing}, {"expiry", expiryText(s.Expiry)},
 		}, topicFields(s.Topics)...)
+		fields = append(fields, listRebalanceFields(s.Rebalance)...)
 		return a.printFields(append(fields, field{"version", number(s.Version)}))
 	})
 }
@@ -38,7 +39,7 @@ func (a *app) settingsSet() *cobra.Command {
 	var rate uint32
 	var stop, resume bool
 	c := &cobra.Command{
-		Use: "set", Short: "Set the rate of closing sessions, the expiry of bindings, and device topics", Args: cobra.NoArgs,
+		Use: "set", Short: "Set the rate of closing sessions, the expiry of bindings, device topics, and rebalancing", Args: cobra.NoArgs,
 		Long: `Set the rate at which gateways close sessions, when bindings expire, and where the messages of applications go.
 
 --close-rate and --stop-closing apply to the sessions of devices that were moved or blocked with --close, and to session close and session
@@ -61,6 +62,7 @@ assigned, pinned or blocked. A day lasts at least 24 hours, even if clocks are w
 	expiry.add(c)
 	var topics topicFlags
 	topics.add(c)
+	readRebalance := addRebalanceFlags(c)
 	w := addChangeFlags(c, "")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {
 		var patch client.ClosingPatch
@@ -70,7 +72,7 @@ assigned, pinned or blocked. A day lasts at least 24 hours, even if clocks are w
 		if stop || resume {
 			patch.Stopped = &stop
 		}
-		change := client.SettingsPatch{Expiry: expiry.patch(f.Changed)}
+		change := client.SettingsPatch{Expiry: expiry.patch(f.Changed), Rebalance: readRebalance()}
 		if patch != (client.ClosingPatch{}) {
 			change.Closing = &patch
 		}
@@ -79,7 +81,7 @@ assigned, pinned or blocked. A day lasts at least 24 hours, even if clocks are w
 		}
 		if change == (client.SettingsPatch{}) {
 			return usageError("needs one of --close-rate, --stop-closing, --resume-closing, --expire-days, --never-expire, " +
-				"--expire-per-day, --device-topics and --other-topics")
+				"--expire-per-day, --device-topics, --other-topics and the --rebalance flags")
 		}
 		return a.runWrite(ctx, w, "settings changed", func(o client.WriteOptions) (client.WriteResult, error) {
 			return cl.PatchSettings(ctx, change, o)

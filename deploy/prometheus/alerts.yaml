@@ -477,6 +477,20 @@ groups:
           summary: "The table of subscription sets is full"
           description: "Devices with new topic filters would lose them in a move."
           runbook: docs/alerts.md#turnoutsubscriptionsets
+      - alert: TurnoutClusterCapacity
+        expr: turnout_alarm{alarm="cluster_capacity"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "A broker cluster is nearly full, or would overfill its standby"
+          description: "turnout health --fleet names the cluster."
+          runbook: docs/alerts.md#turnoutclustercapacity
+      - alert: TurnoutRebalance
+        expr: turnout_alarm{alarm="rebalance"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "The gateways are uneven, and their rebalance has stopped itself"
+          description: "turnout gateway rebalance --status has the cause."
+          runbook: docs/alerts.md#turnoutrebalance
       - alert: TurnoutApplicationLeg
         expr: turnout_alarm{alarm="application_leg"} == 1
         for: 1m

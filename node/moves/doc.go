@@ -13,6 +13,7 @@
 //	arrivals.go looks whether devices that were connected arrive
 //	gateways.go waits for gateways that do not answer
 //	selector.go which devices a move takes; balance.go those of a rebalance; destination.go those that must stay
+//	weights.go  proposes the moves that bring clusters to their weights
 //	json.go     moves as the admin API shows them
 //
 // A worker goes through the device records in their own order and proposes batches. The record of a moved device orders its session to be closed, which

@@ -18,7 +18,7 @@ func specOf(in *client.MoveSpec) (fsm.MoveSpec, error) {
 	s := fsm.MoveSpec{
 		Rebalance: in.Kind == "rebalance", From: fsm.ClusterName(in.From), FromNode: fsm.NodeName(in.FromNode), To: fsm.ClusterName(in.To),
 		Prefix: fsm.DeviceKey(in.Prefix), Pattern: in.Pattern, Listed: len(in.Keys) > 0, Rate: in.Rate, Close: fsm.CloseDisconnect, Window: tidyWindow(in.Window), Arrive: in.Arrive,
-		Force: in.Force,
+		Force: in.Force, PlacedOnly: in.PlacedOnly,
 	}
 	if in.Kind != "" && in.Kind != "move" && !s.Rebalance {
 		return s, fsm.NewError(fsm.CodeInvalid, "kind", "must be move or rebalance")
@@ -84,7 +84,7 @@ func specJSON(s *fsm.MoveSpec) client.MoveSpec {
 	out := client.MoveSpec{
 		Kind: "move", From: string(s.From), FromNode: string(s.FromNode), To: string(s.To), Prefix: string(s.Prefix), Pattern: s.Pattern,
 		Percent: percentOf(s.Share), Rate: s.Rate, Close: s.Close.String(), Window: s.Window, Arrive: s.Arrive,
-		Force: s.Force,
+		Force: s.Force, PlacedOnly: s.PlacedOnly,
 	}
 	if s.Rebalance {
 		out.Kind = "rebalance"

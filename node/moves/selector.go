@@ -20,6 +20,7 @@ const (
 	unknown   verdict = "unknown"
 	elsewhere verdict = "elsewhere"
 	atTarget  verdict = "at_target"
+	notPlaced verdict = "not_placed"
 )
 
 // selector says which devices a move takes. It belongs to one topology.
@@ -115,6 +116,8 @@ func (s *selector) judge(d *fsm.Device) verdict {
 		return moving
 	case d.Pin != 0:
 		return pinned
+	case s.spec.PlacedOnly && !s.isPlacedByPolicy(d):
+		return notPlaced
 	case s.findRuleNode(d) != 0:
 		return taken
 	case s.ruled(d):

@@ -65,6 +65,8 @@ const (
 	// Only the leader raises these.
 	AlarmApplicationAway  = "application_away"  // a cluster lacks the subscriptions of an absent application
 	AlarmApplicationReach = "application_reach" // devices went to a cluster that an application does not list
+	AlarmCapacity         = "cluster_capacity"  // a cluster is nearly full, or would overfill its standby
+	AlarmRebalance        = "rebalance"         // the gateways stay uneven in spite of the standing setting
 	AlarmClusterDown      = "cluster_down"      // no gateway can use any node of a cluster
 	AlarmClusterRefusing  = "cluster_refusing"  // a cluster refuses most of its known devices
 	AlarmSubscriptionSets = "subscription_sets" // the table of subscription sets takes no new filters
@@ -76,6 +78,7 @@ const (
 func (a Alarm) FollowsLeader() bool {
 	switch a.Name {
 	case alarmStill, alarmDiffer, alarmVoter, alarmBackup, AlarmMove, AlarmStandby, AlarmApplicationAway,
+		AlarmCapacity, AlarmRebalance,
 		AlarmApplicationReach, AlarmClusterDown, AlarmClusterRefusing, AlarmSubscriptionSets, AlarmSessionsLost:
 		return true
 	}

@@ -32,6 +32,8 @@ var remedies = map[string]string{
 	AlarmMemory:       "Find the clients with turnout refusal list or turnout application list, or give the gateway more memory.",
 	AlarmWebhook:      "Repair the receiver of the webhook; events that still wait are sent within 15 s.",
 	AlarmMove:         "Repair what keeps the devices from arriving, then resume the move or revert it.",
+	AlarmCapacity:     "Add nodes and raise the capacity, or add a cluster and run turnout move plan.",
+	AlarmRebalance:    "Remove the cause, then run turnout gateway rebalance.",
 	AlarmLocalStandby: "Bring back most voters, or the network to them; until then, other gateways may use the other cluster.",
 	AlarmStandby:      "Repair the brokers of the cluster, or the network to them; the devices return by themselves.",
 

@@ -39,6 +39,7 @@ var views = []struct{ path, text string }{
 	{"/settings", "Made of"},
 	{"/moves", "1 200 devices of 1 200"},
 	{"/moves/new?from=west", "Show the plan"},
+	{"/moves/plan", "Plan by weights"},
 	{"/moves/1", "Chosen"},
 }
 

@@ -22,6 +22,7 @@ const pages = [
   { path: '/topics', file: 'topics', name: 'Topics' },
   { path: '/moves', file: 'moves', name: 'Moves' },
   { path: '/moves/new', file: 'newmove' },
+  { path: '/moves/plan', file: 'moveplan' },
   { path: '/moves/:move', file: 'move' },
   { path: '/rules', file: 'rules', name: 'Rules' },
   { path: '/gateways', file: 'gateways', name: 'Gateways' },

@@ -54,6 +54,7 @@ export async function open(page, { cluster: name }) {
       ['To the nodes', s.tls?.hand_over ? 'TLS, kept when a gateway is upgraded' : s.tls ? 'TLS' : 'plain TCP'], ['Client certificate', s.tls?.cert],
       ['Commands', s.channel?.kind ? `over ${s.channel.kind === 'mqtt' ? 'MQTT' : s.channel.kind === 'http' ? 'your service' : 'the management API'}, topic ${s.channel.topic}` : 'none'],
       ['Devices', count(cluster.devices, 'record') + (s.max_devices ? ` of at most ${number(s.max_devices)}` : '')],
+      ['Capacity', s.capacity ? count(s.capacity, 'device') : null],
       ['Sessions', s.carry_sessions ? 'follow devices that leave' : null],
       ['Device subscriptions', (s.device_subscriptions || []).join(', ')],
       ['Device limits', describeLimits(s.device_limits)],

@@ -31,6 +31,7 @@ export function askCluster(old, others, done) {
       tls: tls(v) ? { server_name: v.server_name || undefined, ca: v.ca || undefined, insecure: v.tls === 'any' || undefined,
         cert: v.cert || undefined, key: v.key || undefined, hand_over: v.hand_over || undefined } : undefined,
       ...old ? Object.fromEntries(numbers.map(({ name }) => [name, v[name] === '' ? undefined : v[name]])) : {},
+      ...old?.spec.capacity && v.capacity === '' ? { capacity: 0 } : {},
       sharing: v.sharing || undefined,
       ...old ? { standby: v.standby || undefined, carry_sessions: v.carry_sessions, device_limits: readLimits(v),
         standby_without_quorum: Boolean(v.standby && v.standby_without_quorum),
@@ -101,6 +102,7 @@ export function askCluster(old, others, done) {
 
 const numbers = [
   { name: 'connects_per_second', label: 'Connects a second, at most', hint: 'Empty: no limit' },
+  { name: 'capacity', label: 'Capacity, in devices', hint: 'An alarm is raised at 80 %. Nothing is refused' },
   { name: 'max_devices', label: 'Records, at most', hint: 'Empty: no limit. More devices are served, but not recorded' },
   { name: 'weight', label: 'Weight', hint: 'Its share of devices without a record, beside the other clusters' },
 ]

@@ -9,15 +9,16 @@ import { follow } from '../live.js'
 import { keepLargest, sumLines, toRates } from '../series.js'
 import { button, head, notice, partial, section, status, table } from '../ui.js'
 import { gatewayState } from '../words.js'
+import { watchBalance } from './rebalance.js'
 
 const soon = 14 // days before a certificate ends
 
 export async function open(page) {
-  const list = h('div'), certificates = h('div'), range = selectTimeRange(page)
+  const list = h('div'), certificates = h('div'), range = selectTimeRange(page), balance = watchBalance(page)
   const sessions = chart({ label: 'Devices connected, by gateway', kind: 'area', unit: 'devices' })
   const cpu = chart({ label: 'Processor cores in use, by gateway', unit: 'cores' })
   page.element.append(head('Gateways', { note: 'Each has a copy of all tables and serves devices by itself.', actions: [range.element] }), list,
-    h('div', { class: 'columns' }, sessions.element, cpu.element), section('Certificates', certificates))
+    h('div', { class: 'columns' }, sessions.element, cpu.element), balance.element, section('Certificates', certificates))
 
   async function load() {
     const since = range.value
@@ -85,7 +86,7 @@ export async function open(page) {
   }
 
   follow({ type: 'gateway,alarm' }, page.soon(load))
-  await page.every(10, load)
+  await Promise.all([page.every(10, load), page.every(5, balance.load)])
 }
 
 // describeDrainCost says what the cluster loses without a gateway, as DrainWarning in api/client does.

@@ -12,6 +12,7 @@ const alwaysShown = 4
 /** @type {Record<string, string>} */
 const alarmPages = {
   move: at`/moves`, cluster_down: at`/clusters`, cluster_refusing: at`/refusals`,
+  cluster_capacity: at`/clusters`, rebalance: at`/gateways`,
   application_refused: at`/applications`, application_dropped: at`/applications`,
   shared_topic_member: at`/topics`, shared_topic_loss: at`/topics`, shared_topic_stopped: at`/topics`,
 }

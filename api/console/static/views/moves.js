@@ -7,7 +7,8 @@ import { at, button, head, status, table } from '../ui.js'
 
 export async function open(page) {
   const list = h('div')
-  page.element.append(head('Moves', { note: 'Give many devices another home, at a rate that the brokers can take.', actions: [button('New move', () => go(at`/moves/new`), { role: 'operate', kind: 'primary' })] }), list)
+  page.element.append(head('Moves', { note: 'Give many devices another home, at a rate that the brokers can take.', actions: [
+    button('Plan by weights', () => go(at`/moves/plan`), { role: 'operate' }), button('New move', () => go(at`/moves/new`), { role: 'operate', kind: 'primary' })] }), list)
   async function load() {
     const { items } = await page.get('/v1/moves')
     replace(list, table('Moves', [
@@ -31,7 +32,7 @@ export const forceField = {
 // title says what a move does: west → east, pump-*.
 export function title(m) {
   const what = m.kind === 'rebalance' ? `Rebalance ${m.from}` : `${m.from || 'listed devices'} → ${m.to}`
-  return [what, m.from_node && `from ${m.from_node}`, m.prefix && `${m.prefix}…`, m.pattern, m.percent && `${m.percent} %`].filter(Boolean).join(', ')
+  return [what, m.from_node && `from ${m.from_node}`, m.prefix && `${m.prefix}…`, m.pattern, m.placed_only && 'placed by the policy', m.percent && `${m.percent} %`].filter(Boolean).join(', ')
 }
 
 const states = { waiting: 'busy', running: 'busy', paused: 'warn', stopped: 'bad', cancelled: 'off', done: 'ok', reverting: 'busy', reverted: 'off' }

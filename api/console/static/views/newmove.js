@@ -7,7 +7,8 @@ import { dryRun, isUnanswered, outcomeOf, showUnknown } from '../review.js'
 import { at, facts, head, notice, partial, section, status } from '../ui.js'
 import { forceField } from './moves.js'
 
-const reasons = { pinned: 'pinned to a node', rule: 'a rule leads them elsewhere', moving: 'another move has them', unknown: 'without a record', elsewhere: 'in another cluster', at_target: 'there already' }
+const reasons = { pinned: 'pinned to a node', rule: 'a rule leads them elsewhere', moving: 'another move has them', unknown: 'without a record', elsewhere: 'in another cluster', at_target: 'there already',
+  not_placed: 'assigned, blocked or placed by a rule' }
 
 export async function open(page) {
   const { items: clusters } = await page.get('/v1/clusters')
@@ -19,14 +20,15 @@ export async function open(page) {
     fields: [
       { name: 'kind', label: 'Devices', type: 'select', options: [{ value: 'move', label: 'move to another cluster' }, { value: 'rebalance', label: 'spread over its nodes' }], value: query.kind === 'rebalance' ? 'rebalance' : 'move', whole: true },
       { name: 'from', label: 'From', type: 'select', options: names, value: from },
-      { name: 'to', label: 'To', type: 'select', options: names, value: names.find(n => n !== from) || from, when: move },
+      { name: 'to', label: 'To', type: 'select', options: names, value: names.find(n => n === query.to) || names.find(n => n !== from) || from, when: move },
       { name: 'pattern', label: 'Only devices like', placeholder: 'pump-*', hint: 'Empty: all. * stands for any text' },
-      { name: 'percent', label: 'Only this share, in percent', type: 'number', hint: 'Empty: all' },
+      { name: 'percent', label: 'Only this share, in percent', type: 'number', hint: 'Empty: all', value: query.percent },
       { name: 'rate', label: 'Devices a second', type: 'number', value: 100 },
       { name: 'close', label: 'Their sessions', type: 'select', options: [{ value: 'disconnect', label: 'end; no will is published' }, { value: 'close', label: 'end; the broker publishes the wills' }, { value: 'next_connect', label: 'stay until the devices connect again by themselves' }] },
       { name: 'first', label: 'First wave, in percent', type: 'number', at: 'body.waves', hint: 'Empty: all at once' },
       { name: 'wait', label: 'Then wait, in minutes', type: 'number', at: 'body.waves.wait_seconds', value: 10, when: v => v.first !== '' },
       { name: 'window', label: 'Time of day, in UTC', placeholder: '22:00-05:00', hint: 'Empty: at any time' },
+      { name: 'placed_only', label: 'Only devices that the policy placed', type: 'checkbox', value: !!query.placed_only, when: move, whole: true },
       forceField,
     ],
   })
@@ -40,6 +42,7 @@ export async function open(page) {
 
   const spec = v => ({
     kind: v.kind, from: v.from, to: move(v) ? v.to : v.from, pattern: v.pattern || undefined, percent: v.percent || undefined, rate: v.rate || undefined, close: v.close,
+    placed_only: v.placed_only || undefined,
     waves: v.first ? [{ percent: v.first, wait_seconds: typeof v.wait === 'number' ? v.wait * 60 : v.wait || 0 }] : undefined, window: v.window || undefined, force: v.force || undefined,
   })
 

@@ -6,6 +6,7 @@ import { act, ask } from '../form.js'
 import { follow } from '../live.js'
 import { at, button, facts, head, notice, section, status } from '../ui.js'
 import { showTokens } from './newtoken.js'
+import { showRebalanceSettings } from './rebalance.js'
 
 const fallbacks = [{ value: 'refuse', label: 'are refused' }, { value: 'cluster', label: 'go to one cluster' }, { value: 'weighted', label: 'are spread by the weights of the clusters' },
   { value: 'least_loaded', label: 'go to the cluster with the fewest sessions for its weight' }]
@@ -14,11 +15,11 @@ const otherTopics = [...fallbacks.slice(0, 2), { value: 'all', label: 'go to all
 const later = { value: 'later', label: 'are refused for now and try again' }
 
 export async function open(page) {
-  const unknown = h('div'), closing = h('div'), expiry = h('div'), identity = h('div'), topics = h('div')
+  const unknown = h('div'), closing = h('div'), expiry = h('div'), identity = h('div'), topics = h('div'), rebalance = h('div')
   const save = button('Save a backup', backup, { role: 'admin' })
   page.element.append(head('Settings', { note: 'They are the same on all gateways.' }), h('div', { class: 'columns' },
     section('Devices without a record', unknown), section('Ending sessions', closing), section('Devices that are gone', expiry), section('Device key', identity),
-    section('Messages of applications', topics), showTokens(),
+    section('Messages of applications', topics), section('Rebalancing gateways', rebalance), showTokens(),
     save && section('Backup', h('p', 'Devices, clusters, rules and settings in one file. Keep it like a password. ', h('code', 'turnout snapshot restore'), ' takes it back.'), save)))
 
   async function load() {
@@ -39,6 +40,7 @@ export async function open(page) {
       ['Device topics', templates.map(template => h('div', h('code', template)))],
       ['Other topics', other.cluster ? `go to ${other.cluster}` : word(otherTopics, other.policy)],
     ]), button('Change', () => changeTopics(settings), { role: 'admin', label: 'Change the topics' }))
+    replace(rebalance, settings.rebalance && showRebalanceSettings(settings, load))
     replace(identity, facts([['Made of', h('code', settings.identity)]]), h('p', { class: 'muted' }, 'Another key makes all devices unknown, so only the command line changes it.'))
   }
 
