@@ -110,8 +110,10 @@ func (h *handshake) begin(c *Conn) {
 // heard tells whether the peer has said enough for a slot. One that has left without a byte is at its end.
 func (h *handshake) heard(c *Conn) bool {
 	b := c.loop.buffer[:]
+	h.readHello(b[:aheadBytes])
 	n := copy(b, h.unread)
 	if !wholeHello(b[:n]) {
+		h.drained = false
 		more, err := h.socket.pending(b[n:])
 		if err != nil && n == 0 {
 			h.end(nil, err)
@@ -127,6 +129,15 @@ func (h *handshake) heard(c *Conn) bool {
 	}
 	h.began = true
 	return true
+}
+
+// readHello reads the first bytes, which usually are the whole ClientHello. Any rest stays in the kernel until the
+// handshake has a slot. An error needs no handling: heard then finds the end of the stream.
+func (h *handshake) readHello(buffer []byte) {
+	if len(h.unread) == 0 && h.socket.port == nil {
+		n, _ := h.socket.recv(buffer)
+		h.unread, h.drained = append(h.unread, buffer[:n]...), n < len(buffer)
+	}
 }
 
 // wholeHello tells whether the first record is there, or can't be one: a peer that sends the beginning of a ClientHello and waits keeps no slot
@@ -216,7 +227,7 @@ func (h *handshake) run() {
 		h.socket.close()
 		return
 	}
-	l.Post(func() { // a closed loop has closed the connection
+	l.postBatched(func() { // a closed loop has closed the connection
 		if h.conn.has(fClosed) {
 			return
 		}

@@ -41,6 +41,8 @@ type Loop struct {
 	encrypted int              // see Conn.ReadCounting
 	ciphers   *tlsrecord.Cache // nil until a connection needs it
 
+	batched []func() // see postBatched
+
 	accepted     *Conn // while its accept runs; acceptedFrom is its peer
 	acceptedFrom netip.AddrPort
 	lastNewConn  time.Time // when the loop last accepted or dialled
@@ -144,6 +146,7 @@ func (l *Loop) serveRound() time.Duration {
 	l.serveReady()
 	if l.waiting.Load() {
 		l.runPosted()
+		l.runBatched()
 	}
 	if !l.closed {
 		l.timers.advance(l.now)

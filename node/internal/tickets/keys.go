@@ -40,6 +40,7 @@ type key struct {
 // Keys are the ticket keys that one gateway knows. Any goroutine may use them.
 type Keys struct {
 	lifetime time.Duration // of a ticket
+	ciphers  sync.Map      // cipher.AEAD by cipherID; dropOldKeys empties it
 
 	mu       sync.RWMutex
 	all      map[uint64]key
@@ -78,6 +79,7 @@ func (k *Keys) rotateIfDue() bool {
 
 // dropOldKeys needs mu.
 func (k *Keys) dropOldKeys() {
+	k.ciphers.Clear()
 	now := time.Now().Unix()
 	oldestFirst := func(a, b key) int { return cmp.Compare(a.Expires, b.Expires) }
 	for _, old := range slices.SortedFunc(maps.Values(k.all), oldestFirst) {
@@ -85,6 +87,22 @@ func (k *Keys) dropOldKeys() {
 			delete(k.all, old.ID)
 		}
 	}
+}
+
+type cipherID struct {
+	key     uint64
+	binding string
+}
+
+func (k *Keys) findCipher(from key, binding []byte) (cipher.AEAD, error) {
+	if cached, ok := k.ciphers.Load(cipherID{from.ID, string(binding)}); ok {
+		return cached.(cipher.AEAD), nil
+	}
+	aead, err := from.deriveCipher(binding)
+	if err == nil {
+		k.ciphers.Store(cipherID{from.ID, string(binding)}, aead)
+	}
+	return aead, err
 }
 
 func (k key) deriveCipher(binding []byte) (cipher.AEAD, error) {
@@ -104,7 +122,7 @@ func (k *Keys) Seal(binding, state []byte) ([]byte, error) {
 	k.mu.RLock()
 	own := k.own
 	k.mu.RUnlock()
-	aead, err := own.deriveCipher(binding)
+	aead, err := k.findCipher(own, binding)
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +138,7 @@ func (k *Keys) Open(binding, ticket []byte) (state []byte, knownKey bool) {
 	if !ok {
 		return nil, false
 	}
-	if aead, err := found.deriveCipher(binding); err == nil {
+	if aead, err := k.findCipher(found, binding); err == nil {
 		state, _ = aead.Open(nil, nil, ticket[idBytes:], nil) // nil after an error
 	}
 	return state, true
