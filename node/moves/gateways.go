@@ -18,6 +18,7 @@ const quietWait = 2 * time.Second
 type openQuestion struct {
 	keys  []fsm.DeviceKey
 	asked time.Time // the first time
+	until int64     // Move.Until of the wait that it has caused
 }
 
 func isUnsure(s fleet.DeviceState) bool { return s.Unsure }
@@ -25,7 +26,7 @@ func isUnsure(s fleet.DeviceState) bool { return s.Unsure }
 // noteOpenQuestion holds the move until all running gateways have answered for these devices.
 func (w *worker) noteOpenQuestion(keys []fsm.DeviceKey) {
 	if w.question == nil {
-		w.question = &openQuestion{slices.Clone(keys), time.Now()}
+		w.question = &openQuestion{keys: slices.Clone(keys), asked: time.Now()}
 	}
 }
 
@@ -37,7 +38,10 @@ func (w *worker) awaitGateways(ctx context.Context, m *fsm.Move, now time.Time) 
 	}
 	states, missing := w.fleet.FindDevices(ctx, w.question.keys, 0)
 	if !slices.ContainsFunc(states, isUnsure) {
-		w.question = nil
+		brief := m.Until != 0 && m.Until == w.question.until && now.Sub(w.lastBatch) < downTime
+		if w.question = nil; brief && !m.Reverting { // one late answer is no reason to repeat the slow start
+			return w.change(ctx, &fsm.ChangeMove{Move: w.id, Action: fsm.MoveGoOn, Millis: now.UnixMilli()})
+		}
 		return 0
 	}
 	reason := describeSilence(w.tables.Topology(), missing) +
@@ -45,6 +49,7 @@ func (w *worker) awaitGateways(ctx context.Context, m *fsm.Move, now time.Time) 
 	if now.Sub(w.question.asked) < quietWait || reason == m.Reason {
 		return glance
 	}
+	w.question.until = now.UnixMilli()
 	// With a time that has passed, the move goes on as soon as the question is answered.
 	return w.change(ctx, &fsm.ChangeMove{
 		Move: w.id, Action: fsm.MoveWait, Millis: now.UnixMilli(), Until: now.UnixMilli(), Reason: reason,

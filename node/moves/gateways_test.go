@@ -83,3 +83,21 @@ func TestMoveSaysThatClosingIsStopped(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyALongSilenceRepeatsTheSlowStart(t *testing.T) {
+	for silence, repeats := range map[time.Duration]bool{5 * time.Second: false, 20 * time.Second: true} {
+		play(t, 5000, func(w *world) {
+			id := w.start(westToEast(1000))
+			w.until(id, func(m *fsm.Move) bool { return m.Progress.Arrived > 150 })
+			w.setSilent(true, true)
+			time.Sleep(silence)
+			before := w.Move(id).Progress.Live
+			w.setSilent(false, true)
+			w.until(id, func(m *fsm.Move) bool { return m.Progress.Live > before })
+			time.Sleep(300 * time.Millisecond)
+			if n := w.Move(id).Progress.Live - before; (n <= firstInFlight) != repeats {
+				w.t.Errorf("after %s of silence, %d devices were disconnected before one arrived", silence, n)
+			}
+		})
+	}
+}
