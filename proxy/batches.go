@@ -185,15 +185,16 @@ func (q *batchQueue) age(now time.Time) (age time.Duration) {
 // batchWriter writes small records about devices into the replicated tables, several batches at a time, while nobody waits for them. Applying a
 // record twice, late, after a newer one or not at all must do no harm.
 type batchWriter struct {
-	what     string // in the log
-	proposer Proposer
-	log      *slog.Logger
-	results  *prometheus.CounterVec // result
-	command  func([]record) fsm.Command
-	count    func(records int, res fsm.Result)
-	settled  func(records []record, written bool) // told when a batch was written or given up; nil: nobody
-	workers  int                                  // batches that are written at the same time
-	pause    time.Duration                        // before the second try; doubles after each
+	what       string // in the log
+	proposer   Proposer
+	log        *slog.Logger
+	results    *prometheus.CounterVec // result
+	command    func([]record) fsm.Command
+	count      func(records int, res fsm.Result)
+	settled    func(records []record, written bool) // told when a batch was written or given up; nil: nobody
+	workers    int                                  // batches that are written at the same time
+	pause      time.Duration                        // before the second try; doubles after each
+	collectFor func() time.Duration                 // how long a batch waits for more records
 
 	more       chan struct{} // capacity 1; wakes a worker
 	queue      batchQueue
@@ -203,7 +204,8 @@ type batchWriter struct {
 func newBatchWriter(what string, p Proposer, log *slog.Logger, results *prometheus.CounterVec, flights int) batchWriter {
 	return batchWriter{
 		what: what, proposer: p, log: log, results: results, workers: flights, pause: batchPause, more: make(chan struct{}, 1),
-		queue: batchQueue{index: map[recordID]queuePosition{}, taken: map[*batch]struct{}{}},
+		queue:      batchQueue{index: map[recordID]queuePosition{}, taken: map[*batch]struct{}{}},
+		collectFor: func() time.Duration { return batchWait },
 	}
 }
 
@@ -251,7 +253,7 @@ func (w *batchWriter) worker(ctx context.Context) {
 // next waits for a batch. It returns nil when ctx ends.
 func (w *batchWriter) next(ctx context.Context) *batch {
 	for ctx.Err() == nil {
-		b, left, more := w.queue.take(time.Now(), batchWait)
+		b, left, more := w.queue.take(time.Now(), w.collectFor())
 		if more {
 			notify(w.more) // for another worker
 		}

@@ -81,6 +81,19 @@ func newRuleBindingWriter(p Proposer, log *slog.Logger, results *prometheus.Coun
 	return w
 }
 
+// shareLog makes batches wait longer in a large fleet. Every gateway stores each command, so with a fixed wait the work
+// of a storm would grow with the square of the gateways. A binding that delays a CONNACK keeps the short wait.
+func (w *bindingWriter) shareLog(tables *fsm.Tables) {
+	w.collectFor = func() time.Duration {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if len(w.awaited) > 0 {
+			return batchWait
+		}
+		return batchWait * time.Duration(min(max(len(tables.Topology().Gateways)/3, 1), 10))
+	}
+}
+
 // newRecord returns the binding of a device that a node accepted. It has the tenant once all gateways can store that.
 func (g *Gateway) newRecord(key fsm.DeviceKey, tenant fsm.Tenant, at Place) record {
 	if g.tables.Topology().Features < fsm.FeaturesFourth {
@@ -124,6 +137,7 @@ func (w *bindingWriter) enqueueAwaited(r record, done func()) {
 	if !w.add(r) {
 		w.tell([]record{r}, false)
 	}
+	notify(w.more) // a worker may have begun a longer wait
 }
 
 // tell calls the functions that wait for these bindings.

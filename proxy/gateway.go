@@ -188,6 +188,8 @@ func New(cfg Config, o Options) (*Gateway, error) {
 	g.sessions.NoteLeft = g.noteLeft
 	g.seen = newSeenWriter(o.Tables, g.sessions, o.Proposer, o.Logger, m.seen)
 	g.bindings.everywhere, g.ruleBinds.everywhere = o.Everywhere, o.Everywhere
+	g.bindings.shareLog(o.Tables)
+	g.ruleBinds.shareLog(o.Tables)
 	g.views = &views{tables: o.Tables, log: o.Logger, changed: g.viewChanged()}
 	g.steady = health.NewWatcher(o.Tables, g.health, g.brokers.AcceptsDevices, func() { g.evictions.Wake() })
 	g.monitor = newMonitor(g)

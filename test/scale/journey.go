@@ -116,10 +116,18 @@ func (j *journey) connectAll(ctx context.Context) (int, error) {
 			c.waiting = append(c.waiting, waitingDevice{number: uint32(i)})
 		}
 	})
-	return 0, await(ctx, func() error {
+	// An overloaded gateway drops bindings, so the records may never be complete.
+	records, changed := 0, time.Now()
+	err := await(ctx, func() error {
 		status, err := j.apis[0].Status(ctx)
-		return errors.Join(err, require(status.Devices == len(c.devices), "only %d devices have a record", status.Devices))
+		if status.Devices != records {
+			records, changed = status.Devices, time.Now()
+		}
+		final := records == len(c.devices) || records > 0 && time.Since(changed) > 10*time.Second
+		return errors.Join(err, require(final, "only %d devices have a record", records))
 	})
+	j.addNote("%d of %d devices have a record", records, len(c.devices))
+	return 0, err
 }
 
 func (j *journey) moveDevices(ctx context.Context) (int, error) {
