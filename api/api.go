@@ -18,7 +18,6 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/internal/memory"
 	"github.com/turnout-mqtt/turnout/proxy/listen"
 )
 
@@ -38,7 +37,7 @@ type Options struct {
 	// DataDir holds device lists while they are imported. Empty means the temporary directory.
 	DataDir string
 	// Memory bounds what request bodies and device lists hold together. nil: no bound.
-	Memory *memory.Budget
+	Memory MemoryPool
 	// NodeFailures may be nil: then no failures are shown.
 	NodeFailures NodeFailures
 	// Connections may be nil: then nothing is remembered of devices.
@@ -141,7 +140,6 @@ const maxBatches = 32
 
 // New checks the configuration, reads tokens and certificate and builds the routes. It does not listen.
 func New(o Options) (*API, error) {
-	o.Memory = o.Memory.OrUnlimited()
 	if err := o.Config.Validate(); err != nil {
 		return nil, err
 	}

@@ -3,13 +3,25 @@ package api
 import (
 	"net/http"
 	"testing"
-
-	"github.com/turnout-mqtt/turnout/internal/memory"
 )
 
+type plainPool struct{ used int64 }
+
+func (p *plainPool) Limit() int64 { return 1 << 20 }
+
+func (p *plainPool) Return(bytes int64) { p.used -= bytes }
+
+func (p *plainPool) Take(bytes int64) bool {
+	if p.used+bytes > p.Limit() {
+		return false
+	}
+	p.used += bytes
+	return true
+}
+
 func TestUploadsShareTheirPool(t *testing.T) {
-	a := &API{opts: Options{Memory: memory.New(memory.Limits{Configured: memory.MinBudget})}}
-	all, first, second := a.opts.Memory.Uploads.Size(), a.openUpload(), a.openUpload()
+	a := &API{opts: Options{Memory: &plainPool{}}}
+	all, first, second := a.opts.Memory.Limit(), a.openUpload(), a.openUpload()
 	if !first.reserve(all) || !second.reserve(1000) {
 		t.Fatal("a request that fits was refused")
 	}

@@ -190,7 +190,8 @@ func (n *Node) buildCommands(_ Options, mux rpc.Mux) error {
 
 func (n *Node) buildAPI(o Options, mux rpc.Mux) (err error) {
 	n.api, err = api.New(api.Options{
-		Config: n.config.API, DataDir: n.config.DataDir, Listen: n.upgrader.apiGate.Wrap(o.Listen), Ready: n.ready, Memory: n.memory,
+		Config: n.config.API, DataDir: n.config.DataDir, Listen: n.upgrader.apiGate.Wrap(o.Listen), Ready: n.ready,
+		Memory: n.memory.Uploads.Open(nil),
 		Logger: n.partLogger("api"), Audit: n.partLogger("audit"), Registerer: o.Registerer, Gatherer: o.Gatherer,
 
 		Tables: n.tables, Proposer: n.peer, Freshness: n.peer, Remover: n.peer, Snapshots: snapshots{n.peer, n.assessor}, Inviter: n.invites,

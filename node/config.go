@@ -17,7 +17,6 @@ import (
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/yamlfile"
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/internal/memory"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/registry"
 	"github.com/turnout-mqtt/turnout/node/upgrade"
@@ -198,8 +197,8 @@ func (c *Config) Validate() error {
 	}
 	wrong(c.Name == "" || len(c.Name) > fsm.MaxNameBytes, "name: must be 1 to %d bytes", fsm.MaxNameBytes)
 	wrong(len(c.Zone) > fsm.MaxNameBytes, "zone: must be at most %d bytes", fsm.MaxNameBytes)
-	wrong(c.MemoryBudgetBytes != 0 && c.MemoryBudgetBytes < memory.MinBudget,
-		"memory_budget_bytes: must be 0, or at least %d", memory.MinBudget)
+	wrong(c.MemoryBudgetBytes != 0 && c.MemoryBudgetBytes < proxy.MinMemoryBudget,
+		"memory_budget_bytes: must be 0, or at least %d", proxy.MinMemoryBudget)
 	wrong(c.DataDir == "", "data_dir: must name a directory")
 	errs = append(errs, c.Config.Validate(), c.API.Validate(), c.Peer.Validate(), c.Peer.TLS.CheckName(c.Name), c.Upstream.Validate(), c.Backup.Validate(), c.Webhook.Validate(), c.Registry.Validate())
 	wrong(c.Webhook.URL != "" && !c.Takeover, "webhook.url: needs takeover: true, or gateways would not know which devices have moved")

@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
-	"github.com/turnout-mqtt/turnout/internal/memory"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer"
+	"github.com/turnout-mqtt/turnout/proxy"
 )
 
 // shortageTime without a refusal ends the alarm about the memory budget.
@@ -15,12 +15,11 @@ const shortageTime = time.Minute
 
 // buildMemory derives the memory budget.
 func (n *Node) buildMemory(o Options, _ rpc.Mux) error {
-	limits := memory.FindLimits()
-	limits.Configured = int64(n.config.MemoryBudgetBytes)
-	for _, l := range n.config.Listeners {
-		limits.MaxPacket = max(limits.MaxPacket, int64(l.MaxPacketBytes))
+	n.memory = proxy.NewMemoryBudget(n.config.MemoryBudgetBytes, n.config.Listeners)
+	if o.Alone {
+		n.memory.LimitHeap()
 	}
-	if n.memory = memory.New(limits); o.Registerer == nil {
+	if o.Registerer == nil {
 		return nil
 	}
 	return o.Registerer.Register(n.memory)

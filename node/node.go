@@ -13,7 +13,6 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/internal/memory"
 	"github.com/turnout-mqtt/turnout/node/applications"
 	"github.com/turnout-mqtt/turnout/node/command"
 	"github.com/turnout-mqtt/turnout/node/directory"
@@ -71,7 +70,7 @@ type Node struct {
 	config    Config
 	log       *slog.Logger
 	tables    *fsm.Tables
-	memory    *memory.Budget
+	memory    *proxy.MemoryBudget
 	peer      *peer.Resumable
 	manager   *upstream.Manager
 	commander *channel.Commander

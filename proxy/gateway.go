@@ -14,7 +14,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/internal/memory"
 	"github.com/turnout-mqtt/turnout/proxy/budget"
 	"github.com/turnout-mqtt/turnout/proxy/carry"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
@@ -22,6 +21,7 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/event"
 	"github.com/turnout-mqtt/turnout/proxy/evict"
 	"github.com/turnout-mqtt/turnout/proxy/health"
+	"github.com/turnout-mqtt/turnout/proxy/internal/memory"
 	"github.com/turnout-mqtt/turnout/proxy/internal/trace"
 	"github.com/turnout-mqtt/turnout/proxy/listen"
 	"github.com/turnout-mqtt/turnout/proxy/listenertls"

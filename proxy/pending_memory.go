@@ -1,8 +1,8 @@
 package proxy
 
 import (
-	"github.com/turnout-mqtt/turnout/internal/memory"
 	"github.com/turnout-mqtt/turnout/proxy/event"
+	"github.com/turnout-mqtt/turnout/proxy/internal/memory"
 )
 
 const (

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"maps"
 	"os"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -17,7 +16,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/turnout-mqtt/turnout/internal/memory"
 	"github.com/turnout-mqtt/turnout/node"
 	"github.com/turnout-mqtt/turnout/node/upgrade"
 )
@@ -195,10 +193,6 @@ func (a *app) runGateway(
 	defer cancelOpen()
 	if a.getenv("GOGC") == "" && a.getenv("GOMEMLIMIT") == "" { // the operator's word counts
 		heap.Go(func() { boundHeap(openCtx, heapLook) })
-	}
-	if limit := memory.FindCgroupLimit(); limit > 0 && a.alone && a.getenv("GOMEMLIMIT") == "" {
-		// The budget counts live memory only, so garbage must be collected before it reaches the limit.
-		defer debug.SetMemoryLimit(debug.SetMemoryLimit(limit / 10 * 9))
 	}
 	opened := make(chan error, 1)
 	go func() { opened <- n.Open(openCtx) }()

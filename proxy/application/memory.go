@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/turnout-mqtt/turnout/internal/memory"
+	"github.com/turnout-mqtt/turnout/proxy/internal/memory"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 

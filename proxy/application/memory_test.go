@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/turnout-mqtt/turnout/internal/memory"
 	"github.com/turnout-mqtt/turnout/proxy/application/packet"
+	"github.com/turnout-mqtt/turnout/proxy/internal/memory"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 

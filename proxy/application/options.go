@@ -10,8 +10,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/internal/memory"
 	"github.com/turnout-mqtt/turnout/proxy/application/preface"
+	"github.com/turnout-mqtt/turnout/proxy/internal/memory"
 	"github.com/turnout-mqtt/turnout/proxy/internal/trace"
 	"github.com/turnout-mqtt/turnout/proxy/listen"
 )

@@ -12,8 +12,8 @@ import (
 const (
 	// stallTime is how long a consumer may keep its memory without progress while others need it.
 	stallTime = 2 * time.Second
-	// maxWait bounds [Holding.Await].
-	maxWait = 15 * time.Second
+	// maxWait bounds [Holding.Await]. It outlasts several rounds of stalled consumers ahead of the waiter.
+	maxWait = 30 * time.Second
 )
 
 // Pool is the part of the budget for one kind of consumer.
@@ -129,6 +129,9 @@ func (p *Pool) awaitChange(ctx context.Context) {
 	case <-time.After(stallTime / 8):
 	}
 }
+
+// Limit returns the most that the holding can ever have.
+func (h *Holding) Limit() int64 { return h.pool.size }
 
 // Return gives some bytes back.
 func (h *Holding) Return(bytes int64) {

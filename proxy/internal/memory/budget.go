@@ -12,6 +12,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"os"
 	"runtime/debug"
 	"strings"
 
@@ -39,16 +40,16 @@ type Limits struct {
 // FindLimits reads the limits of the process and the machine.
 func FindLimits() Limits {
 	machine, _ := memlimit.FromSystem() // 0 if unknown
-	l := Limits{Process: FindCgroupLimit(), Machine: int64(machine)}
-	if soft := debug.SetMemoryLimit(-1); soft != math.MaxInt64 {
+	l := Limits{Process: findCgroupLimit(), Machine: int64(machine)}
+	if soft := debug.SetMemoryLimit(-1); soft != math.MaxInt64 && os.Getenv("GOMEMLIMIT") != "" {
 		l.Process = min(soft, cmp.Or(l.Process, soft))
 	}
 	return l
 }
 
-// FindCgroupLimit returns the memory limit of the container or service. It returns 0 if there is none below the
+// findCgroupLimit returns the memory limit of the container or service. It returns 0 if there is none below the
 // memory of the machine.
-func FindCgroupLimit() int64 {
+func findCgroupLimit() int64 {
 	limit, err := memlimit.FromCgroup()
 	if machine, _ := memlimit.FromSystem(); err != nil || machine > 0 && limit > machine {
 		return 0
@@ -63,6 +64,7 @@ type Budget struct {
 	Messages     *Pool // waiting messages and requests of applications
 	Uploads      *Pool // request bodies and device lists of the admin API
 
+	limit                int64 // of the process
 	refused              chan struct{}
 	size, used, refusals *prometheus.Desc
 }
@@ -82,10 +84,19 @@ func New(l Limits) *Budget {
 		Messages:     &Pool{name: "messages", size: messages, refused: refused},
 		Uploads:      &Pool{name: "uploads", size: 6 * part, refused: refused},
 
+		limit:    l.Process,
 		refused:  refused,
 		size:     describe("turnout_memory_budget_bytes", "Size of each pool of the memory budget."),
 		used:     describe("turnout_memory_budget_used_bytes", "Estimated memory that clients hold in each pool."),
 		refusals: describe("turnout_memory_budget_refusals_total", "Clients refused or disconnected because a pool was full."),
+	}
+}
+
+// LimitHeap makes the runtime collect garbage before the process reaches its limit, because the budget counts only live
+// memory. GOMEMLIMIT takes precedence.
+func (b *Budget) LimitHeap() {
+	if b.limit > 0 && os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(b.limit / 10 * 9)
 	}
 }
 
