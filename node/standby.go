@@ -14,7 +14,7 @@ func (n *Node) startStandbys(ctx context.Context) {
 		SetAlarm: n.alarmSetter(peer.AlarmStandby),
 	}
 	local := &standby.Local{
-		Tables: n.tables, DataDir: n.config.DataDir, Pulses: n.fleet.Pulses, Probe: n.gateway.ProbeNode,
+		Tables: n.tables, DataDir: n.config.DataDir, Pulses: n.fleet.Pulses, Probe: n.gateway.Monitor().ProbeNode,
 		HasLeader: func() bool { return n.peer.Status().Leader != "" },
 		Upgrading: func() bool { return n.replaced.Load() || n.transit.Excuses(n.peer.ID()) },
 		Logger:    n.partLogger("standby"), SetAlarm: n.alarmSetter(peer.AlarmLocalStandby),

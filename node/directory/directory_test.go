@@ -24,6 +24,9 @@ func TestRandomHistories(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng, crashes := rand.New(rand.NewPCG(seed, 1)), seed%2 == 1
 			runWorld(t, 1+rng.IntN(5), func(w *world) {
+				if seed%3 == 2 { // events must wait for room
+					w.locked(func() { w.buffer = 4 })
+				}
 				for range 200 {
 					w.takeRandomStep(rng, crashes)
 				}

@@ -254,7 +254,8 @@ func (h *host) ReportDevice(online bool, d *Device) uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.queue = append(h.queue, testEvent{online: online, Device: *d}); len(h.queue) > h.buffer {
-		h.queue = h.queue[1:]
+		oldest := slices.IndexFunc(h.queue, func(e testEvent) bool { return e.gateway == nil }) // as the webhook does
+		h.queue = slices.Delete(h.queue, oldest, oldest+1)
 		h.backlog.Done++
 		h.backlog.Overflows++
 	}

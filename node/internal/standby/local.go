@@ -12,6 +12,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -95,8 +97,9 @@ func (l *Local) checkClusters(ctx context.Context, hasLeader bool) {
 		contradicts := func(p proxy.Pulse) bool { return p.Answers == c.OnStandby }
 		switch {
 		case !hasLeader && shouldSwitchStandby(c, views[c.ID], len(topo.Gateways)):
-			// A gateway that reaches neither cluster is cut off itself.
-			on = !on && l.reachesCluster(ctx, topo.Cluster(c.Spec.Standby))
+			// A gateway that reaches neither cluster is cut off itself. If its network has just returned, the views are
+			// outdated, so it tries the cluster once more.
+			on = !on && l.reachesCluster(ctx, topo.Cluster(c.Spec.Standby)) && !l.reachesCluster(ctx, c)
 		case hasLeader && time.Since(l.leaderless) > rejoinGrace && slices.ContainsFunc(views[c.ID], contradicts):
 			on = logged // while all gateways agree, the leader is about to make the same decision
 		}
@@ -109,8 +112,25 @@ func (l *Local) checkClusters(ctx context.Context, hasLeader bool) {
 	}
 }
 
+// reachesCluster probes all nodes at once, because each lost one takes a timeout.
 func (l *Local) reachesCluster(ctx context.Context, c *fsm.Cluster) bool {
-	return c != nil && slices.ContainsFunc(c.Nodes, func(n fsm.Node) bool { return n.Address != "" && l.Probe(ctx, c, n) })
+	if c == nil {
+		return false
+	}
+	probing, stop := context.WithCancel(ctx)
+	defer stop()
+	var probes sync.WaitGroup
+	var answered atomic.Bool
+	for _, n := range c.Nodes {
+		probes.Go(func() {
+			if n.Address != "" && l.Probe(probing, c, n) {
+				answered.Store(true)
+				stop()
+			}
+		})
+	}
+	probes.Wait()
+	return answered.Load()
 }
 
 // applySwitches puts decisions in force, and then saves them: devices must not wait for the disk.

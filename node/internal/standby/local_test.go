@@ -14,9 +14,9 @@ import (
 
 // phase is a minute in the life of a gateway. Each begins with a restart.
 type phase struct {
-	views                              []proxy.Pulse
-	leader, logged, isolated, upgrades bool
-	wantOn                             bool
+	views                                      []proxy.Pulse
+	leader, logged, isolated, healed, upgrades bool
+	wantOn                                     bool
 }
 
 func TestLocalDecisions(t *testing.T) {
@@ -28,6 +28,7 @@ func TestLocalDecisions(t *testing.T) {
 		"another survivor reaches the nodes": {{views: mixed}},
 		"too early":                          {{views: []proxy.Pulse{{For: time.Second}}}},
 		"the standby is silent too":          {{views: down, isolated: true}},
+		"the network has just returned":      {{views: down, healed: true}},
 		"during an upgrade":                  {{views: down, upgrades: true}},
 		"a restart":                          {lost, {wantOn: true}},
 		"the brokers return first":           {lost, {views: []proxy.Pulse{{Answers: true}}, wantOn: true}, {views: up}, {}},
@@ -59,7 +60,9 @@ func playPhase(t *testing.T, dir string, p phase) {
 	l := Local{
 		Tables: w.Tables, DataDir: dir, Logger: slog.New(slog.DiscardHandler), SetAlarm: func(text string) { alarm = text },
 		HasLeader: func() bool { return p.leader }, Upgrading: func() bool { return p.upgrades },
-		Probe: func(context.Context, *fsm.Cluster, fsm.Node) bool { return !p.isolated },
+		Probe: func(_ context.Context, c *fsm.Cluster, _ fsm.Node) bool {
+			return p.healed || c.Name == "east" && !p.isolated
+		},
 		Pulses: func(context.Context) map[fsm.ClusterID][]proxy.Pulse {
 			return map[fsm.ClusterID][]proxy.Pulse{west.ID: p.views}
 		},

@@ -12,9 +12,9 @@ import (
 	"github.com/turnout-mqtt/turnout/test/chaos/stand"
 )
 
-// standbyDue is how long after the loss of a site its devices must be served: standby_after, a round of probes with
-// their timeout, and the questions to the lost gateways. No gateway is asked whether it has switched.
-const standbyDue = 25 * time.Second
+// standbyDue is how long after the loss of a site its devices must be served: standby_after, two rounds of probes with
+// their timeouts, and the questions to the lost gateways. No gateway is asked whether it has switched.
+const standbyDue = 30 * time.Second
 
 // loseSite kills the cluster that has a standby, together with all voters but one. The gateways return first, so the
 // new leader has to continue the failover.
