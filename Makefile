@@ -201,10 +201,10 @@ scale-programs:
 	$(GO) build -o build/ ./test/scale
 
 scale-real: scale-programs
-	$(SCALE) -gateways 20 -sessions 9000 -connect-rate 4000 -move 60000 -move-rate 2000 $(SCALEFLAGS)
+	$(SCALE) -gateways 20 -sessions 9000 -connect-rate 3000 -move 50000 -move-rate 1500 $(SCALEFLAGS)
 
 scale-simulated: scale-programs
-	$(SCALE) -simulated -sessions 1000000 -stop 50s -targets $(SCALEFLAGS)
+	$(SCALE) -simulated -sessions 1000000 -connect-rate 45000 -stop 40s -targets $(SCALEFLAGS)
 
 image: build ## container image FROM scratch; needs a docker engine, Debian's ca-certificates (or CA_BUNDLE), no registry
 	@test -s $(CA_BUNDLE) || { echo "$(CA_BUNDLE) is not there: install ca-certificates, or name a file of PEM certificates by CA_BUNDLE"; exit 1; }

@@ -35,6 +35,9 @@ type farewell struct {
 // maxHandOverBytes keeps one call below the limit of the peer port.
 const maxHandOverBytes = 48 << 10
 
+// maxHandedOver is about how many departures the calls can pass on within answerWait.
+const maxHandedOver = 10_000
+
 // loadState goes on where the last process stopped, and reports whether that crashed.
 func (p *presence) loadState() (crashed bool) {
 	var state savedState
@@ -73,7 +76,7 @@ func (p *presence) handOverDepartures(ctx context.Context, others []fsm.GatewayI
 	ctx, cancel := context.WithTimeout(ctx, answerWait)
 	defer cancel()
 	backlog := p.readBacklog(time.Now())
-	var list []Departure
+	list := make([]Departure, 0, len(p.departures.byDue))
 	for d := range p.departures.all {
 		// The Reporter saves its queue, but this gateway may never start again.
 		if d.number == 0 || d.number > backlog.Done && backlog.Failing {
@@ -133,7 +136,11 @@ func (d *Directory) Leave(ctx context.Context) {
 	}
 	others := slices.DeleteFunc(slices.Clone(p.streams.view.ids), func(id fsm.GatewayID) bool { return id == p.Self })
 	bye := farewell{From: p.Self, Epoch: p.epoch, HandedOver: true}
-	if p.presence != nil {
+	if p.presence != nil && len(p.presence.departures.byDue) > maxHandedOver {
+		// Saving so many may outlast the stop, so the farewell goes first. The owners adopt them from their records.
+		bye.HandedOver = false
+		defer p.presence.handOverDepartures(ctx, nil)
+	} else if p.presence != nil {
 		bye.HandedOver = p.presence.handOverDepartures(ctx, slices.DeleteFunc(slices.Clone(others), d.Suspects))
 	}
 	farewellCall.AskEach(ctx, p.Network, others, bye) // a gateway that misses the farewell reports a crash

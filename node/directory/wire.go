@@ -136,7 +136,8 @@ type outbox struct {
 	wake  chan struct{}
 	close context.CancelFunc // ends the connection without waiting
 
-	mu     sync.Mutex // guards queued; no other lock is taken under it
+	mu     sync.Mutex // guards what follows; no other lock is taken under it
+	full   [][]byte   // chunks before queued; one buffer for a large snapshot would be copied again and again
 	queued []byte
 }
 
@@ -153,7 +154,9 @@ func startOutbox(ctx context.Context, conn net.Conn, running *sync.WaitGroup) *o
 func (o *outbox) add(m message) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.queued = m.appendTo(o.queued)
+	if o.queued = m.appendTo(o.queued); len(o.queued) >= writeChunk {
+		o.full, o.queued = append(o.full, o.queued), make([]byte, 0, writeChunk+writeChunk/32)
+	}
 }
 
 func (o *outbox) flush() { signal(o.wake) }
@@ -175,16 +178,17 @@ func (o *outbox) writeQueued(ctx context.Context, conn net.Conn) {
 		case <-lazy.C:
 		}
 		o.mu.Lock()
-		b := o.queued
-		o.queued = nil
+		chunks, last := o.full, o.queued
+		o.full, o.queued = nil, nil
 		o.mu.Unlock()
-		for len(b) > 0 {
+		if len(last) > 0 {
+			chunks = append(chunks, last)
+		}
+		for _, b := range chunks {
 			conn.SetWriteDeadline(time.Now().Add(writeTimeout))
-			n, err := conn.Write(b[:min(len(b), writeChunk)])
-			if err != nil {
+			if _, err := conn.Write(b); err != nil {
 				return
 			}
-			b = b[n:]
 		}
 	}
 }
