@@ -82,12 +82,24 @@ func ChangeJSON(c *fsm.Change) client.Change {
 		Values: make([]client.ChangedValue, len(c.Values)), MoreValues: c.More,
 	}
 	for i, v := range c.Values {
+		if v.Name == "blocked_until" {
+			v.Old, v.New = formatUnixTime(v.Old), formatUnixTime(v.New)
+		}
 		out.Values[i] = client.ChangedValue(v)
 	}
 	if d := c.Devices; d != nil {
 		out.Devices = &client.ChangedDevices{New: d.New, Moved: d.Moved, Changed: d.Changed, Removed: d.Removed, First: string(d.First), Last: string(d.Last)}
 	}
 	return out
+}
+
+// formatUnixTime writes seconds since 1970 as RFC 3339, and leaves other text as it is.
+func formatUnixTime(text string) string {
+	seconds, err := strconv.ParseInt(text, 10, 64)
+	if err != nil {
+		return text
+	}
+	return time.Unix(seconds, 0).UTC().Format(time.RFC3339)
 }
 
 // author says for the history of changes who sent a request. It returns nil while some gateways do not know that history.

@@ -62,7 +62,8 @@ func (p *pendingConn) applyDeviceLimits(topo *fsm.Topology, c *mqtt.Connect) boo
 		limits = rule.DeviceLimits.Over(limits)
 	}
 	if limits.Active() && !p.limits.permitted {
-		p.limits.permit, p.limits.permitted = p.g.guards.limits.AdmitConnect(now, new(p.describeLogin(c)), limits), true
+		p.limits.permit = p.g.guards.limits.AdmitConnect(now, new(p.describeLogin(c)), limits, c.KeepAlive)
+		p.limits.permitted = true
 		switch permit := &p.limits.permit; {
 		case permit.Refused:
 			p.why = "its cluster or rule limits the connects per minute of each device"

@@ -30,7 +30,11 @@ func (l *Limits) hashBucket(c *Client, kind Kind, limits fsm.DeviceLimits) uint6
 }
 
 // AdmitConnect judges a CONNECT by active limits. It spends nothing: SettleConnect does, once the broker has answered.
-func (l *Limits) AdmitConnect(now time.Time, login *Login, limits fsm.DeviceLimits) Permit {
+func (l *Limits) AdmitConnect(now time.Time, login *Login, limits fsm.DeviceLimits, keepAlive uint16) Permit {
+	longest := maxHold
+	if keepAlive > 0 { // Paho waits no longer than its keep alive for a CONNACK
+		longest = min(maxHold, time.Duration(keepAlive)*time.Second/3)
+	}
 	p, window := Permit{}, findWindow(limits)
 	id := l.hashBucket(&login.Client, KindConnects, limits)
 	if limits.ConnectsPerMinute > 0 {
@@ -54,7 +58,7 @@ func (l *Limits) AdmitConnect(now time.Time, login *Login, limits fsm.DeviceLimi
 	if p.Wait > 0 {
 		// Only one CONNECT of a login waits, because each takes a place of the gateway.
 		action := ActionSlowed
-		if p.Wait > maxHold || !l.buckets.takeToken(now, hashWith(l.buckets, p.rejected, "waiting"), p.Wait, p.Wait) {
+		if p.Wait > longest || !l.buckets.takeToken(now, hashWith(l.buckets, p.rejected, "waiting"), p.Wait, p.Wait) {
 			p.Refused, action = true, ActionRefused
 		}
 		l.offenders.noteExcess(now, login.Client, KindConnects, action, 1)
@@ -62,7 +66,7 @@ func (l *Limits) AdmitConnect(now time.Time, login *Login, limits fsm.DeviceLimi
 	// A reconnect flushes the backlog of the previous session. The wait keeps that from being a way around the limits.
 	for _, kind := range trafficKinds {
 		debt, _ := l.buckets.findDebt(now, l.hashBucket(&login.Client, kind, limits))
-		p.Wait = max(p.Wait, min(debt-window, maxHold))
+		p.Wait = max(p.Wait, min(debt-window, longest))
 	}
 	return p
 }

@@ -43,7 +43,10 @@ export function describeLimits(limits = {}) {
   return [...rates, limits.mode && `mode ${limits.mode}`].filter(Boolean).join(', ')
 }
 
-/** The title and the unit of each kind of offence. @type {Record<string, string[]>} */
+/**
+ * The title and the unit of each kind of offence.
+ * @type {Record<string, string[]>}
+ */
 const offences = {
   loop: ['Reconnect loop', 'connect'], connects: ['Too many connects', 'connect'], messages: ['Too many messages', 'message'],
   bytes: ['Too many bytes'], client_id: ['Two devices with this client ID', 'takeover'],
