@@ -83,7 +83,8 @@ func (r *run) recordEnd(ctx context.Context, s *survey, state fsm.RebalanceState
 func (r *run) playRound(ctx context.Context, before *survey) (stopReason string) {
 	r.excess = max(r.excess, before.countExcess())
 	rate := int(r.Tables.Topology().Settings.Closing.Rate())
-	r.size = max(firstRound, min(2*r.size, r.excess/10, roundSeconds*rate))
+	// Late devices of the last round make the excess look larger than it is, so a round leaves a fifth of it.
+	r.size = max(firstRound, min(2*r.size, r.excess/10, roundSeconds*rate, before.countExcess()*4/5))
 	quotas := before.splitRound(r.size)
 	if len(quotas) == 0 {
 		return fmt.Sprintf("an excess of %d sessions remains, because the devices have a keep alive of 0 or above %d s, "+

@@ -107,7 +107,7 @@ func (h *host) ShedSessions(_ context.Context, list []*session.Session) []*sessi
 		s.SessionEnded(nil, relay.Stats{})
 		w.lockFor(func() { w.closed[s.Key]++ })
 	}
-	time.AfterFunc(3*time.Second, func() {
+	time.AfterFunc(3100*time.Millisecond, func() { // never at the instant of a survey, whose order would be random
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		for _, s := range list {

@@ -5,6 +5,7 @@ package balancing
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -18,6 +19,11 @@ import (
 	"github.com/turnout-mqtt/turnout/test/harness"
 	"github.com/turnout-mqtt/turnout/test/harness/fleet"
 )
+
+func TestMain(m *testing.M) {
+	_ = flag.Set("test.parallel", "4") // the tests mostly wait; the command line can still override this
+	m.Run()
+}
 
 // world has four gateways behind HAProxy, of which three run, and the cluster west.
 type world struct {
