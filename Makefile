@@ -193,15 +193,16 @@ compare: build ## the table of docs/reference/benchmarks.md, beside HAProxy: abo
 .PHONY: scale scale-real scale-simulated scale-programs
 SCALE = test/apart build/scale
 
-scale: ## 180,000 real and 3 million simulated sessions, about 10 minutes and 12 GB (docs/reference/scale.md)
+scale: ## 180,000 real and 3 million simulated sessions, about 11 minutes and 12 GB (docs/reference/scale.md)
 	$(MAKE) --no-print-directory --keep-going --jobs 1 scale-real scale-simulated
 
 scale-programs:
 	$(STATIC) -tags scale -o build/turnout-scale ./cmd/turnout
 	$(GO) build -o build/ ./test/scale
 
+# Twenty Raft logs would wait for each other on one disk, and twenty gateways on two CPUs allow only low rates.
 scale-real: scale-programs
-	$(SCALE) -gateways 20 -sessions 9000 -connect-rate 3000 -move 50000 -move-rate 1500 $(SCALEFLAGS)
+	TMPDIR=/dev/shm $(SCALE) -gateways 20 -sessions 9000 -connect-rate 1600 -move 25000 -move-rate 1000 $(SCALEFLAGS)
 
 scale-simulated: scale-programs
 	$(SCALE) -simulated -sessions 1000000 -connect-rate 45000 -stop 40s -targets $(SCALEFLAGS)

@@ -156,7 +156,8 @@ func (c *crowd) keepConnecting(ctx context.Context) {
 }
 
 func (c *crowd) connectDue(now time.Time, most int) {
-	for ; most > 0 && c.connecting < maxConnecting && len(c.waiting) > 0 && c.waiting[0].due <= now.UnixNano(); most-- {
+	limit := min(maxConnecting, 1+c.connectRate/10) // so an overloaded machine slows the devices down
+	for ; most > 0 && c.connecting < limit && len(c.waiting) > 0 && c.waiting[0].due <= now.UnixNano(); most-- {
 		best := -1
 		for i, b := range c.backends {
 			if !b.disabled && (best < 0 || b.devices < c.backends[best].devices) {
