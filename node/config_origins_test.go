@@ -11,7 +11,7 @@ import (
 func TestEveryKeyIsClassified(t *testing.T) {
 	unguarded := strings.Fields(`name zone listeners.name listeners.address listeners.tls.max_record_size listeners.tls.resume_for
 		listeners.tls.hand_over listeners.websocket_path listeners.max_packet_bytes connect_timeout connect_wait
-		max_connect_bytes strict max_attempts dial_timeout connack_timeout max_sessions tls_handshakes defer_accept io_uring
+		max_connect_bytes strict max_attempts dial_timeout connack_timeout max_sessions tls_handshakes defer_accept io_uring aio
 		tcp_user_timeout source_addresses takeover connection_log_bytes api.address api.insecure api.metrics_public
 		peer.address peer.advertise peer.tls.shared_certificate peer.gossip_address peer.gossip_advertise peer.insecure
 		bootstrap.unknown.cluster shutdown.delay shutdown.close_rate shutdown.timeout shutdown.server_reference

@@ -30,7 +30,7 @@ func (c *Config) findEarlierCluster() string {
 
 // closeWhileDetached ends the sessions that began before the gateway learned that its tables are not the cluster's.
 func (n *Node) closeWhileDetached(ctx context.Context) {
-	for sleep.For(ctx, detachedPoll) {
+	for sleep.Round(ctx, detachedPoll) {
 		if n.peer.Detached() {
 			n.gateway.CloseDetached(ctx, n.config.Shutdown.CloseRate)
 		}

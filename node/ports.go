@@ -17,7 +17,7 @@ const (
 
 // watchPorts keeps the alarm about source ports until ctx ends.
 func (n *Node) watchPorts(ctx context.Context) {
-	for pause := portsEvery; sleep.For(ctx, pause); {
+	for pause := portsEvery; sleep.Round(ctx, pause); {
 		now := time.Now()
 		n.peer.SetAlarm(peer.AlarmPorts, n.gateway.CheckSourcePorts(now))
 		pause = max(portsEvery, portsRest*time.Since(now))

@@ -49,6 +49,8 @@ type Config struct {
 	DeferAccept bool `yaml:"defer_accept"`
 	// IOUring batches reads and writes through io_uring where the host allows that.
 	IOUring bool `yaml:"io_uring"`
+	// AIO batches them through Linux AIO where io_uring is refused or off.
+	AIO bool `yaml:"aio"`
 	// UserTimeout is how long sent bytes and keepalive probes may stay unacknowledged on either side of a session (TCP_USER_TIMEOUT, RFC 5482; Linux
 	// only).
 	UserTimeout time.Duration `yaml:"tcp_user_timeout"`
@@ -127,6 +129,7 @@ func DefaultConfig() Config {
 		ConnackTimeout:  5 * time.Second,
 		TLSHandshakes:   1024,
 		DeferAccept:     true,
+		AIO:             true,
 		IOUring:         true,
 		UserTimeout:     2 * time.Minute,
 		Takeover:        true,

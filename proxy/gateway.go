@@ -221,7 +221,7 @@ func (g *Gateway) Open(ctx context.Context) error {
 	}
 	events, err := event.New(event.Options{
 		Loops: g.traffic.loops, Portable: g.portable, Handshakes: g.cfg.TLSHandshakes, UserTimeout: g.cfg.UserTimeout, Logger: g.log,
-		NoRing: !g.cfg.IOUring, SpareProcessor: g.spare,
+		NoRing: !g.cfg.IOUring, AIO: g.cfg.AIO, SpareProcessor: g.spare,
 	})
 	if err != nil {
 		return fmt.Errorf("start event loops: %w", err)

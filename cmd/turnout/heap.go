@@ -64,8 +64,6 @@ func (h heapUse) wasteful(last heapUse, kept uint64) bool {
 
 // boundHeap sets the percentage by the live heap and gives back what is not used, every so often until ctx ends. Then it leaves the percentage as it was.
 func boundHeap(ctx context.Context, every time.Duration) {
-	look := time.NewTicker(every)
-	defer look.Stop()
 	percent := 100
 	defer debug.SetGCPercent(debug.SetGCPercent(percent))
 	samples := make([]metrics.Sample, 4)
@@ -84,7 +82,7 @@ func boundHeap(ctx context.Context, every time.Duration) {
 		}
 		last = now
 		select {
-		case <-look.C:
+		case <-time.After(time.Until(time.Now().Add(every).Round(every))): // shares a wake-up with other tasks
 		case <-ctx.Done():
 			return
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer"
 )
 
@@ -24,13 +25,8 @@ const (
 )
 
 func repeatCheck(ctx context.Context, check func()) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(checkPause):
-			check()
-		}
+	for sleep.Round(ctx, checkPause) {
+		check()
 	}
 }
 

@@ -83,7 +83,7 @@ type lossReporter struct {
 
 func (l *lossReporter) run(ctx context.Context, started time.Time) {
 	ownCrash := l.crashed
-	for sleep.For(ctx, tickPause) {
+	for sleep.Round(ctx, tickPause) {
 		v, epochs := l.partition.readSettled()
 		if v == nil {
 			continue

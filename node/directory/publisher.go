@@ -97,7 +97,7 @@ func isNamed(s *session.Session) bool { return s.Key != "" || s.ClientID() != ""
 func (p *publisher) run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
-	tick := time.NewTicker(tickPause)
+	tick := time.NewTimer(tickPause)
 	defer tick.Stop()
 	p.followMembers(ctx, &running)
 	for ctx.Err() == nil {
@@ -108,6 +108,7 @@ func (p *publisher) run(ctx context.Context) {
 			p.streams.flushUrgent()
 			sleep.For(ctx, batchPause)
 		case <-tick.C:
+			tick.Reset(sleep.UntilRound(p.chooseTick()))
 			p.handleInputs(false)
 			p.followMembers(ctx, &running)
 			whole := !p.handOver.link.Split()
@@ -123,6 +124,14 @@ func (p *publisher) run(ctx context.Context) {
 			p.streams.flushUrgent()
 		}
 	}
+}
+
+// chooseTick returns the pause between two looks. The only gateway of a cluster just watches for a second one.
+func (p *publisher) chooseTick() time.Duration {
+	if p.alone.Load() && len(p.Tables.Topology().Gateways) == 1 {
+		return time.Second
+	}
+	return tickPause
 }
 
 // followMembers keeps one stream to each gateway of the view. A new view makes all of them stale.

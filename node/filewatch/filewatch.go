@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 )
 
 // Interval is how often a gateway looks at its files.
@@ -42,11 +44,9 @@ func New(log *slog.Logger, sources ...Source) *Watcher {
 
 // Run looks at the files every so often, until ctx ends, and calls looked after each time.
 func (w *Watcher) Run(ctx context.Context, every time.Duration, looked func()) {
-	tick := time.NewTicker(every)
-	defer tick.Stop()
 	for {
 		select {
-		case <-tick.C:
+		case <-time.After(sleep.UntilRound(every)):
 			w.Look()
 			looked()
 		case <-ctx.Done():

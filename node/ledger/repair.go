@@ -42,7 +42,7 @@ type obstacle struct {
 // has ended, because gateways keep no credentials.
 func (l *Ledger) RepairPlaces(ctx context.Context, r Repair) {
 	var suspects map[connection]obstacle
-	for pause := minRepairPause; sleep.For(ctx, pause); {
+	for pause := minRepairPause; sleep.Round(ctx, pause); {
 		began, earlier := time.Now(), suspects
 		suspects = l.findSuspects(r.Connections)
 		pause = max(minRepairPause, repairShare*time.Since(began))

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer/link"
 	"github.com/turnout-mqtt/turnout/node/peer/raftstore"
 )
@@ -88,7 +89,7 @@ func (d *diskWatch) run() {
 			d.stepAside()
 		}
 		select {
-		case <-time.After(step):
+		case <-time.After(sleep.UntilRound(step)):
 		case <-d.store.Changed():
 		case <-d.ctx.Done():
 		}

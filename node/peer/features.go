@@ -42,7 +42,7 @@ func (l *levels) keepRaised(ctx context.Context) {
 			}
 		}
 		if !raised { // after a raise, check at once whether there is one more
-			sleep.For(ctx, l.timing.Tick)
+			sleep.Round(ctx, l.timing.Tick)
 		}
 	}
 }

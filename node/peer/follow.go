@@ -14,7 +14,7 @@ import (
 
 // follow runs until Close. It notices when the tables have caught up with a leader, and restarts Raft if a handover of leadership is stuck.
 func (n *raftNode) follow() {
-	for sleep.For(n.ctx, n.timing.Tick) {
+	for sleep.Round(n.ctx, n.timing.Tick) {
 		c := n.raft.Load()
 		if c == nil || n.ctx.Err() != nil {
 			continue

@@ -46,7 +46,7 @@ func (d *duties) watchFollowers(ctx context.Context) {
 			}
 		}
 		d.alarms.set(alarmStill, text)
-		sleep.For(ctx, lagRound*d.timing.Tick)
+		sleep.Round(ctx, lagRound*d.timing.Tick)
 	}
 }
 

@@ -66,6 +66,6 @@ func (l *leaders) run() {
 			l.metrics.leaderChanges.Inc()
 		}
 		l.alarms.set(alarmLeader, l.alarm())
-		sleep.For(l.ctx, l.timing.Tick)
+		sleep.Round(l.ctx, l.timing.Tick)
 	}
 }

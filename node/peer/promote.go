@@ -58,7 +58,7 @@ func (d *duties) keepVoters(ctx context.Context) {
 			}
 		}
 		looked = time.Now()
-		sleep.For(ctx, d.timing.Tick)
+		sleep.Round(ctx, d.timing.Tick)
 	}
 }
 

@@ -33,7 +33,7 @@ const (
 func (m *membership) stayRegistered() {
 	var asked time.Time
 	lost := time.Now() // since when no leader is known
-	for sleep.For(m.ctx, m.timing.Tick) {
+	for sleep.Round(m.ctx, m.timing.Tick) {
 		c := m.raft.Load()
 		if c == nil || m.ctx.Err() != nil {
 			continue

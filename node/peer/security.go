@@ -26,6 +26,6 @@ func (s *securityWatch) run() {
 		s.alarms.set(alarmClock, s.clocks.alarm(s.timing.Skew, 3*s.timing.Watch))
 		s.alarms.set(alarmKey, s.files.keyAlarm())
 		s.alarms.set(alarmConflict, s.gossip.Conflict(s.timing.Conflict))
-		sleep.For(s.ctx, s.timing.Tick)
+		sleep.Round(s.ctx, s.timing.Tick)
 	}
 }

@@ -26,7 +26,7 @@ func (n *raftNode) openStore() (err error) {
 
 // watchLog runs until Close and bounds the log in bytes.
 func (n *raftNode) watchLog() {
-	for sleep.For(n.ctx, n.timing.Tick) {
+	for sleep.Round(n.ctx, n.timing.Tick) {
 		c := n.raft.Load()
 		if c == nil || n.ctx.Err() != nil {
 			continue

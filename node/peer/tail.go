@@ -121,7 +121,7 @@ func (n *raftNode) lastCommand() (uint64, error) {
 func (n *raftNode) watchCommitted() {
 	noted, _ := n.store.Committed() // after a start Raft applies the log again from the snapshot, and the note must not go back
 	for failing, ended := false, false; !ended; {
-		sleep.For(n.ctx, n.timing.Tick)
+		sleep.Round(n.ctx, n.timing.Tick)
 		ended = n.ctx.Err() != nil
 		c := n.raft.Load()
 		if c == nil {

@@ -22,6 +22,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/signedhttp"
 	"github.com/turnout-mqtt/turnout/proxy"
 )
@@ -156,14 +157,12 @@ func (r *Registry) Files(each func(what string, reload func() error, paths ...st
 
 // Run keeps the alarm until ctx ends.
 func (r *Registry) Run(ctx context.Context) {
-	tick := time.NewTicker(alarmPause)
-	defer tick.Stop()
 	for {
 		r.alarm(r.alarmText(time.Now()))
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-time.After(sleep.UntilRound(alarmPause)):
 		}
 	}
 }

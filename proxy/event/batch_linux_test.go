@@ -94,10 +94,12 @@ func TestSeccompRefusesRing(t *testing.T) {
 		call, action uint32
 		reason       string
 	}{
-		"forbidden": {unix.SYS_IO_URING_SETUP, unix.SECCOMP_RET_ERRNO | uint32(unix.EPERM), "forbids io_uring"},
-		"hidden":    {unix.SYS_IO_URING_SETUP, unix.SECCOMP_RET_ERRNO | uint32(unix.ENOSYS), "has no io_uring"},
-		"no enter":  {unix.SYS_IO_URING_ENTER, unix.SECCOMP_RET_ERRNO | uint32(unix.EPERM), "io_uring"},
-		"deadly":    {unix.SYS_IO_URING_SETUP, unix.SECCOMP_RET_KILL_PROCESS, "turns io_uring off"},
+		"forbidden":  {unix.SYS_IO_URING_SETUP, unix.SECCOMP_RET_ERRNO | uint32(unix.EPERM), "forbids io_uring"},
+		"hidden":     {unix.SYS_IO_URING_SETUP, unix.SECCOMP_RET_ERRNO | uint32(unix.ENOSYS), "has no io_uring"},
+		"no enter":   {unix.SYS_IO_URING_ENTER, unix.SECCOMP_RET_ERRNO | uint32(unix.EPERM), "io_uring"},
+		"deadly aio": {unix.SYS_IO_SETUP, unix.SECCOMP_RET_KILL_PROCESS, "turns io_uring off"},
+		"container":  {unix.SYS_IO_URING_SETUP, unix.SECCOMP_RET_ERRNO | uint32(unix.EPERM), "batches use Linux AIO"},
+		"deadly":     {unix.SYS_IO_URING_SETUP, unix.SECCOMP_RET_KILL_PROCESS, "turns io_uring off"},
 	}
 	filter, isChild := filters[os.Getenv(variable)]
 	if !isChild {
@@ -111,7 +113,7 @@ func TestSeccompRefusesRing(t *testing.T) {
 		return
 	}
 	filterThisThread(t, filter.call, filter.action)
-	g, err := New(Options{MinBatch: 1, NoRing: filter.action == unix.SECCOMP_RET_KILL_PROCESS})
+	g, err := New(Options{MinBatch: 1, AIO: true, NoRing: filter.action == unix.SECCOMP_RET_KILL_PROCESS})
 	if err != nil {
 		t.Fatal(err)
 	}

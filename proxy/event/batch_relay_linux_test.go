@@ -100,7 +100,7 @@ func connectPeers(t *testing.T, g *event.Group, n int) (peers []*peer, byFD map[
 // TestRelayInFullRounds relays many sessions at once while buffers fill up, peers reset, and the kernel takes only a
 // part of some batches. A stream arrives whole unless its own session was reset, and never with a wrong byte.
 func TestRelayInFullRounds(t *testing.T) {
-	for _, engine := range []string{event.EngineRing, event.EngineEpoll} {
+	for _, engine := range []string{event.EngineRing, "aio", event.EngineEpoll} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
 			seen := map[string]int{}
@@ -108,7 +108,7 @@ func TestRelayInFullRounds(t *testing.T) {
 				relayInFullRounds(t, engine, seed, seen)
 			}
 			for _, want := range []string{"short write", "full buffer", "failed write", "failed read", "partial batch"} {
-				if engine == event.EngineRing && seen[want] == 0 {
+				if engine != event.EngineEpoll && seen[want] == 0 {
 					t.Errorf("no batch had a %s", want)
 				}
 			}
@@ -117,7 +117,7 @@ func TestRelayInFullRounds(t *testing.T) {
 }
 
 func relayInFullRounds(t *testing.T, engine string, seed uint64, seen map[string]int) {
-	g, err := event.New(event.Options{Loops: 1, NoRing: engine != event.EngineRing})
+	g, err := event.New(event.Options{Loops: 1, NoRing: engine != event.EngineRing, AIO: engine == "aio"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -130,7 +130,7 @@ func relayInFullRounds(t *testing.T, engine string, seed uint64, seen map[string
 		copy(p.stream, "\x30\xff\xff\x7f") // one long PUBLISH, so that nothing looks like a DISCONNECT
 		p.resetAt = map[int]uring.Op{0: uring.Recv, 1: uring.Send}[r.IntN(16)]
 	}
-	if engine == event.EngineRing {
+	if engine != event.EngineEpoll {
 		event.NeedRing(t, g)
 		event.On(t, loop, func() { loop.SpyOnRing(disturbBatches(r, byFD, seen)) })
 	}

@@ -48,6 +48,8 @@ type Options struct {
 	Portable bool
 	// NoRing turns io_uring off. Otherwise the loops use it where the host allows that.
 	NoRing bool
+	// AIO lets loops without io_uring make their batches through Linux AIO, where the host allows that.
+	AIO bool
 	// MinBatch is the smallest number of calls that go through io_uring together. Default 2.
 	MinBatch int
 	// Handshakes is how many TLS handshakes are worked on at once over all loops, in the server's role and as many in the client's. More wait in

@@ -21,14 +21,12 @@ func needsSpareProcessor(rounds, handshakes int64) bool {
 
 // adjustProcessors keeps more Go processors than loops while these mostly relay; yield.go says why.
 func (g *Group) adjustProcessors() {
-	ticker := time.NewTicker(loadWindow)
-	defer ticker.Stop()
 	defer g.setSpareProcessor(false)
 	for {
 		select {
 		case <-g.servers.closed:
 			return
-		case <-ticker.C:
+		case <-time.After(time.Until(time.Now().Add(loadWindow).Round(loadWindow))): // shares a wake-up with other tasks
 		}
 		var rounds int64
 		for _, l := range g.loops {

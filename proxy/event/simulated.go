@@ -10,6 +10,8 @@ import (
 
 func isSimulated(fd int32) bool { return fd >= seam.FirstSocket }
 
+func hasSimulatedSockets() bool { return seam.Sockets != nil }
+
 func receiveSimulated(fd int32, p []byte) (int, error) {
 	if n, ok := seam.Sockets.Receive(fd, p); ok {
 		return n, nil

@@ -45,10 +45,10 @@ func onEach(t *testing.T, f func(t *testing.T, g *Group), opts ...func(*Options)
 	}
 }
 
-// NeedRing skips a test on a host without io_uring, except in CI.
+// NeedRing skips a test on a host that refuses batches, except in CI.
 func NeedRing(t *testing.T, g *Group) {
 	t.Helper()
-	if e := g.Engine(); e.Name != EngineRing {
+	if e := g.Engine(); g.loops[0].batch.ring == nil {
 		if os.Getenv("CI") != "" {
 			t.Fatalf("no io_uring: %+v", e)
 		}

@@ -60,11 +60,11 @@ func NewMonitor(t *fsm.Tables, h *Tracker, check Check, sessions func() map[fsm.
 // Run probes and counts until ctx ends.
 func (m *Monitor) Run(ctx context.Context) {
 	defer m.nodes.probes.Wait()
-	for tick := time.Tick(monitorTick); ; {
+	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick:
+		case <-time.After(time.Until(time.Now().Add(monitorTick).Round(monitorTick))): // shares a wake-up with other tasks
 		}
 		topo, sessions := m.tables.Topology(), m.sessions()
 		m.nodes.startDueProbes(ctx, topo, sessions)

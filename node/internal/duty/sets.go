@@ -23,7 +23,7 @@ func (s *Sets) Lead(ctx context.Context) {
 	defer s.SetAlarm("")
 	for ctx.Err() == nil {
 		s.SetAlarm(s.describe())
-		sleep.For(ctx, setsPause)
+		sleep.Round(ctx, setsPause)
 	}
 }
 

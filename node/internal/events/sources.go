@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 )
 
@@ -70,13 +71,11 @@ func (h *Hub) Run(ctx context.Context) {
 	defer running.Wait()
 	running.Go(func() { h.watchTables(ctx) })
 	var before map[condition]event // nil: nobody was interested
-	tick := time.NewTicker(lookPause)
-	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case now := <-tick.C:
+		case now := <-time.After(sleep.UntilRound(lookPause)):
 			if !h.ring.wanted(now) {
 				before = nil
 				continue

@@ -57,7 +57,7 @@ func (r *Recorder) answerJournal(ctx context.Context, q journalRequest) (journal
 
 // copyNeighbours keeps copies of the journals of the running gateways that follow this one in the roster.
 func (r *Recorder) copyNeighbours(ctx context.Context) {
-	for sleep.For(ctx, copyPause) {
+	for sleep.Round(ctx, copyPause) {
 		own, _ := r.answerJournal(ctx, journalRequest{})
 		if own.Journal == nil || !r.opts.Active() {
 			continue

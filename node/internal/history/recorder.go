@@ -57,7 +57,7 @@ func (r *Recorder) Run(ctx context.Context) {
 	var copying sync.WaitGroup
 	defer copying.Wait()
 	copying.Go(func() { r.copyNeighbours(ctx) })
-	for sleep.For(ctx, time.Second) {
+	for sleep.Round(ctx, time.Second) {
 		r.takeSample(ctx)
 	}
 }

@@ -15,3 +15,13 @@ func For(ctx context.Context, d time.Duration) bool {
 		return false
 	}
 }
+
+// Round is For for the pause between two rounds of a task that runs all the time. See [UntilRound].
+func Round(ctx context.Context, period time.Duration) bool { return For(ctx, UntilRound(period)) }
+
+// UntilRound returns about one period, so that it ends on a full second, or on a multiple of a shorter period. A wake-up
+// costs an idle gateway more than the work that follows, and this way its tasks share one.
+func UntilRound(period time.Duration) time.Duration {
+	now := time.Now()
+	return now.Add(period).Round(min(period, time.Second)).Sub(now)
+}

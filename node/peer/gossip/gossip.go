@@ -26,6 +26,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer/liblog"
 )
 
@@ -217,11 +218,9 @@ func (g *Gossip) Announce(info Info, d time.Duration) error {
 
 // repeatLost repeats announcements that memberlist has lost: it drops one that coincides with its own refutation of a suspicion.
 func (g *Gossip) repeatLost(ctx context.Context, interval time.Duration) {
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
 	for {
 		select {
-		case <-tick.C:
+		case <-time.After(sleep.UntilRound(interval)):
 		case <-ctx.Done():
 			return
 		}

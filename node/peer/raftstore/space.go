@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer/durable"
 )
 
@@ -40,14 +41,12 @@ func ballastBytes(size int64) int64 { return min(64<<20, size/100) }
 
 // WatchSpace measures the free space every interval and keeps the ballast file, until ctx ends. It writes to the disk, so it may hang with it.
 func (s *Store) WatchSpace(ctx context.Context, every time.Duration) {
-	t := time.NewTicker(every)
-	defer t.Stop()
 	for ctx.Err() == nil {
 		if err := s.monitor.measure(); err != nil {
 			s.options.Logger.Debug("measure free space", "error", err)
 		}
 		select {
-		case <-t.C:
+		case <-time.After(sleep.UntilRound(every)):
 		case <-ctx.Done():
 		}
 	}
