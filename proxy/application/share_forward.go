@@ -207,28 +207,46 @@ func (sh *Share) sendCopies(key fsm.DeviceKey, messages []*message) {
 // aimAtDevice returns the members that need a message for a device.
 func (sh *Share) aimAtDevice(key fsm.DeviceKey, m *message, places []fsm.Leg) (legs []*leg) {
 	t, c := sh.srv.opts.Tables.Topology(), m.crossing
-	// A device that is just arriving at the origin may have subscribed too late. It still fetches its former session.
-	if slices.Contains(places, c.origin.place) && t.CarriesSessions() {
-		stored, since := sh.srv.opts.Tables.StoredSession(key, fsm.Tenant{}), sh.arrived[key]
-		mayBeEarly := since.at != stored.At || c.number <= since.number
-		for _, left := range stored.Left {
-			if former := t.ClusterByID(left.Cluster); mayBeEarly && former != nil && left.Outcome.Waiting() {
-				if l := sh.findLeg(former.LegOf(left.Node)); l != nil && l.link != nil && !slices.Contains(places, l.place) {
-					places = append(slices.Clip(places), l.place)
-				}
+	older, repeats := sh.listOlderShares(t, c), false
+	// A device that is just arriving at the origin may have subscribed too late. It still fetches its former session,
+	// which keeps the order. If that broker stays down, the origin gets the message again.
+	if slices.Contains(places, c.origin.place) {
+		for _, former := range sh.listFormerPlaces(t, key, c) {
+			l := sh.findLeg(former)
+			if l == nil || l.link == nil && (sh.isHopeless(l) || time.Until(m.deadline) < sh.srv.timers.hold/10) {
+				repeats = !m.Retain && len(older) == 0 // the origin has kept a retained one, or a newer value
+			} else if !slices.Contains(places, former) {
+				places = append(slices.Clip(places), former)
 			}
 		}
 	}
-	older := sh.listOlderShares(t, c)
 	m.target = nil
 	for _, place := range places {
-		if l := sh.findLeg(place); l != nil && l != c.origin && !joinsAny(t, older, place) {
+		if l := sh.findLeg(place); l != nil && (l != c.origin || repeats) && !joinsAny(t, older, place) {
 			if legs = append(legs, l); m.target == nil || l.link == nil {
 				m.target = l
 			}
 		}
 	}
 	return legs
+}
+
+// listFormerPlaces returns the members at which a device still has a session, unless it had subscribed at its present
+// place before a message was published.
+func (sh *Share) listFormerPlaces(t *fsm.Topology, key fsm.DeviceKey, c *crossing) (places []fsm.Leg) {
+	if !t.CarriesSessions() {
+		return nil
+	}
+	stored, since := sh.srv.opts.Tables.StoredSession(key, fsm.Tenant{}), sh.arrived[key]
+	if since.at == stored.At && c.number > since.number {
+		return nil
+	}
+	for _, left := range stored.Left {
+		if former := t.ClusterByID(left.Cluster); left.Outcome.Waiting() && former != nil && former.Name.In(sh.topic.Clusters) {
+			places = append(places, former.LegOf(left.Node))
+		}
+	}
+	return places
 }
 
 // spreadInOrder sends messages to all members, because their topic is that of a group or their device may be anywhere.

@@ -75,6 +75,36 @@ func TestDeviceTopicCrossesOnlyToItsDevice(t *testing.T) {
 	})
 }
 
+// The device has just failed over from west to east, and may have subscribed there after the message.
+func TestMessageAtTheNewBrokerSurvivesAnOutageOfTheOldOne(t *testing.T) {
+	for _, returns := range []bool{true, false} {
+		runShare(t, "devices/+/inbox", func(t *testing.T, w *world, _ *Share, _ *broker) {
+			for _, name := range []fsm.ClusterName{"west", "east"} {
+				c := w.Topology().Cluster(name)
+				spec, at := c.Spec, fsm.Place{Cluster: c.ID, Node: c.Nodes[0].ID}
+				spec.CarrySessions = true
+				w.Write(&fsm.PutCluster{Name: name, Spec: spec})
+				w.Assign("e", name)
+				arrival := fsm.SessionChange{Owner: fsm.SessionOwner{Key: "e", ClientID: "e"}, At: at, Connect: true}
+				w.Write(&fsm.NoteSessions{Changes: []fsm.SessionChange{arrival}})
+			}
+			w.west.behave(behaviour{down: true})
+			w.west.link().Close()
+			pass(time.Millisecond)
+			taker := w.east.link()
+			taker.publish(1, "devices/e/inbox", "on")
+			pass(time.Second)
+			taker.expectSilence()
+			w.west.behave(behaviour{down: !returns})
+			if pass(9 * time.Second); returns {
+				taker = w.west.listLinks()[1]
+			}
+			taker.acknowledge(taker.expectMessage("on").ID)
+			w.east.listLinks()[0].expectAck(mqtt.PUBACK, 1, 0)
+		})
+	}
+}
+
 func TestFrozenMemberDoesNotFillTheWindow(t *testing.T) {
 	runShare(t, "groups/#", func(t *testing.T, w *world, sh *Share, north *broker) {
 		north.behave(behaviour{frozen: true})
