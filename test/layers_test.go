@@ -174,9 +174,9 @@ var owners = map[string]struct {
 	rooms []string
 	why   string
 }{
-	"github.com/hashicorp/raft":                               {[]string{"fsm", "node/peer", "node/peer/link", "node/peer/raftstore", "node/peer/recovery", "test/harness/tables"}, "consensus stays behind Propose; the link carries it"},
+	"github.com/hashicorp/raft":                               {[]string{"fsm", "node/peer", "node/peer/link", "node/peer/raftstore", "node/peer/recovery", "test/compare", "test/harness/tables"}, "consensus stays behind Propose; the link carries it"},
 	"github.com/hashicorp/raft-boltdb/v2":                     {[]string{"node/peer/raftstore"}, "nobody else owns the log"},
-	"github.com/hashicorp/memberlist":                         {[]string{"node/peer", "node/peer/gossip"}, "gossip is a hint for peers, never a source of routes"},
+	"github.com/hashicorp/memberlist":                         {[]string{"node/peer", "node/peer/gossip", "test/compare"}, "gossip is a hint for peers, never a source of routes"},
 	"github.com/buraksezer/consistent":                        {[]string{"proxy/route"}, "one place computes owners, so all gateways agree"},
 	"github.com/go-chi/chi/v5":                                {[]string{"api"}, "one router"},
 	"github.com/danielgtaylor/huma/v2":                        {[]string{"api"}, "one description of the API"},

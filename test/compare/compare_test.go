@@ -112,7 +112,7 @@ func TestMissingProgramsAreNamed(t *testing.T) {
 
 func TestRowsAreChosenByName(t *testing.T) {
 	p := fullPlan
-	if err := (selection{rows: "idle,tls-resumed", rounds: 2}).applyTo(&p); err != nil {
+	if err := (selection{rows: "light,tls-resumed", rounds: 2}).applyTo(&p); err != nil {
 		t.Fatal(err)
 	}
 	if got := p.selectWorkloads(listWorkloads()); len(got) != 2 || p.timedRounds != 2 || p.window != fullPlan.window {

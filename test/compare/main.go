@@ -21,6 +21,7 @@ func main() {
 	flag.IntVar(&s.rounds, "rounds", 0, "number of rounds; 0 keeps the default")
 	flag.DurationVar(&s.window, "duration", 0, "how long each load is measured in a round; 0 keeps the default")
 	inside := flag.String("inside", "", "for the command itself: measure the part ports of this proxy in a new network namespace, and print JSON")
+	libraries := flag.Bool("libraries", false, "for the command itself: run only Raft and gossip, for the part idle")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	p := fullPlan
@@ -33,6 +34,9 @@ func main() {
 	measure := func() error { return compare(ctx, *bin, *only, p) }
 	if *inside != "" {
 		measure = func() error { return measureInside(ctx, *bin, *inside, p) }
+	}
+	if *libraries {
+		measure = func() error { return runLibraries(ctx) }
 	}
 	err := s.applyTo(&p)
 	if err == nil {

@@ -39,7 +39,7 @@ var (
 	rowPartialP99   = &row{"… 99th percentile", "ms", 2, ""}
 	rowLightCPU     = &row{"CPU time per round trip at 1 000 a second", "µs", 1, "≤ 1"}
 	rowLightP99     = &row{"… 99th percentile", "ms", 2, ""}
-	rowIdleCPU      = &row{"CPU time per second with 500 idle sessions", "ms", 1, ""}
+	rowIdleCPU      = &row{"CPU time per second with 500 idle sessions", "ms", 2, "≤ 2"}
 	rowSingleCPU    = &row{"CPU time per round trip of a single session", "µs", 1, "≤ 1"}
 	rowLargeCPU     = &row{"CPU time per round trip with 64 KiB, 50 sessions", "µs", 1, "≤ 1"}
 	rowLarge        = &row{"… per second", "/s", 0, ""}

@@ -32,7 +32,6 @@ func listWorkloads() []workload {
 		{name: "publish", mode: "publish", args: publishArgs(busySessions), cpu: rowPublishCPU, rate: rowPublish, p99: rowPublishP99},
 		{name: "partial", mode: "publish", args: partial, cpu: rowPartialCPU, p99: rowPartialP99},
 		{name: "light", mode: "publish", args: light, cpu: rowLightCPU, p99: rowLightP99},
-		{name: "idle", mode: "idle", args: []string{arg("clients", busySessions), arg("keep-alive", 3600)}, cpu: rowIdleCPU},
 		{name: "single", mode: "publish", args: publishArgs(1), cpu: rowSingleCPU},
 		{name: "large", mode: "publish", args: publishArgs(largeSessions, arg("size", 64<<10)), cpu: rowLargeCPU, rate: rowLarge},
 		{name: "tls-connect", mode: "connect", args: churn, overTLS: true, cpu: rowHandshakeCPU, rate: rowHandshake},
@@ -126,10 +125,7 @@ func (l workload) measure(ctx context.Context, w *world, r *report, round int, p
 		return err
 	}
 	first, value := l.cpu, got.cpu()
-	switch {
-	case l.cpu == rowIdleCPU:
-		value = 1000 * got.Watched[0].CPUSeconds / got.Seconds
-	case direct != nil:
+	if direct != nil {
 		first, value = l.added, got.p50()-direct.p50()
 		r.add(l.addedP99, p.name, got.p99()-direct.p99())
 	}
