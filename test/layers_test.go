@@ -75,7 +75,7 @@ var rooms = map[string]room{
 	"node/signedhttp":    {[]string{"node/peer/durable", "proxy/textfile"}, "signed requests, whatever they say"},
 	"node/upgrade":       {[]string{"api/client", "proxy/listen"}, "processes and sockets; sessions and tables are opaque to it"},
 	"node/filewatch":     {[]string{"node/internal/sleep"}, "ground floor: it compares files and calls back; what is in them is for others to read"},
-	"cmd/turnout":        {[]string{"proxy/scalehook", "cmd/turnout/internal/pcap", "node", "node/upgrade", "api/client", "api/devicelist", "api/fleetfile", "api/yamlfile", "proxy/textfile", "internal/memory"}, "the CLI is a client, and reads the files of people; only serve reaches into the product, through node"},
+	"cmd/turnout":        {[]string{"proxy/scalehook", "cmd/turnout/internal/pcap", "node", "node/upgrade", "api/client", "api/devicelist", "api/fleetfile", "api/yamlfile", "proxy/textfile"}, "the CLI is a client, and reads the files of people; only serve reaches into the product, through node"},
 	"cmd/turnout-bench":  {[]string{"proxy/application/packet", "proxy/mqtt"}, "the load generator knows the wire and nothing of what it measures"},
 	"cmd/turnout-demo":   {[]string{"api/client", "test/harness", "test/harness/fleet"}, "the demo plays user, with test brokers"},
 	"test/harness":       {nil, "brokers and clients as the outside world sees them"},
