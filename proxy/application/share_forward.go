@@ -215,6 +215,9 @@ func (sh *Share) aimAtDevice(key fsm.DeviceKey, m *message, places []fsm.Leg) (l
 			l := sh.findLeg(former)
 			if l == nil || l.link == nil && (sh.isHopeless(l) || time.Until(m.deadline) < sh.srv.timers.hold/10) {
 				repeats = !m.Retain && len(older) == 0 // the origin has kept a retained one, or a newer value
+				if down := sh.members[l]; repeats && down != nil {
+					sh.noteLoss(down, fmt.Sprintf("missed a message on %.128q, which its device may get late or twice", m.Topic))
+				}
 			} else if !slices.Contains(places, former) {
 				places = append(slices.Clip(places), former)
 			}

@@ -78,7 +78,7 @@ func TestDeviceTopicCrossesOnlyToItsDevice(t *testing.T) {
 // The device has just failed over from west to east, and may have subscribed there after the message.
 func TestMessageAtTheNewBrokerSurvivesAnOutageOfTheOldOne(t *testing.T) {
 	for _, returns := range []bool{true, false} {
-		runShare(t, "devices/+/inbox", func(t *testing.T, w *world, _ *Share, _ *broker) {
+		runShare(t, "devices/+/inbox", func(t *testing.T, w *world, sh *Share, _ *broker) {
 			for _, name := range []fsm.ClusterName{"west", "east"} {
 				c := w.Topology().Cluster(name)
 				spec, at := c.Spec, fsm.Place{Cluster: c.ID, Node: c.Nodes[0].ID}
@@ -101,6 +101,7 @@ func TestMessageAtTheNewBrokerSurvivesAnOutageOfTheOldOne(t *testing.T) {
 			}
 			taker.acknowledge(taker.expectMessage("on").ID)
 			w.east.listLinks()[0].expectAck(mqtt.PUBACK, 1, 0)
+			wantEqual(t, "the operator is told", strings.Contains(findMember(sh, "west").Loss, "late or twice"), !returns)
 		})
 	}
 }
