@@ -174,7 +174,7 @@ bench: ## every benchmark; BENCH=regexp chooses
 	$(call in-modules,$(MODULES),$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...)
 
 .PHONY: bench-shared
-bench-shared: ## shared topics beside Mosquitto's bridges, about a minute (docs/reference/benchmarks.md)
+bench-shared: ## shared topics beside Mosquitto's bridges, about two minutes (docs/reference/benchmarks.md)
 	$(STATIC) -o bin/ ./cmd/turnout
 	$(GO) test -tags integration -run '^$$' -bench Shared -benchtime 1x ./test/applications
 
@@ -187,7 +187,7 @@ one-broker: build ## seeded histories at one Mosquitto and through three gateway
 one-broker-long: build ## the same with new seeds for hours, JUDGETIME=2h; failing histories are shrunk into build/one-broker
 	$(JUDGE) -seeds $$(date +%s) -duration $(JUDGETIME) -shrink 60 -keep '$(CURDIR)/build/one-broker' $(JUDGEFLAGS)
 
-compare: build ## the table of docs/reference/benchmarks.md, beside HAProxy: about 40 minutes; COMPARE=quick about 6
+compare: build ## the table of docs/reference/benchmarks.md, beside HAProxy: about 50 minutes; COMPARE=quick about 7
 	$(GO) run $(APART) ./test/compare -quick=$(if $(filter quick,$(COMPARE)),true,false) $(COMPAREFLAGS)
 
 .PHONY: scale scale-real scale-simulated scale-programs
