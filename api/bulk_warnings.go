@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/cespare/xxhash/v2"
@@ -55,7 +56,7 @@ func (w *listWarnings) noteRecord(line int, change *fsm.DeviceChange, d *fsm.Dev
 	found := refusedLine{line: line}
 	before, again := w.last[d.Key]
 	switch {
-	case d.Blocked && change.Blocked == nil && (!again || before.reason != ""):
+	case d.Blocked && !d.BlockIsOver(fsm.UnixTime(time.Now().Unix())) && change.Blocked == nil && (!again || before.reason != ""):
 		found.reason = "it stays blocked"
 	case !d.Blocked && w.judge != nil:
 		found.reason = w.judge(d)

@@ -97,10 +97,14 @@ func changeRow(topo *Topology, r row, ch *DeviceChange, item int) (row, Result) 
 		r.setFlag(flagPinStrict, *ch.PinStrict)
 	}
 	if ch.Blocked != nil {
-		r.setFlag(flagBlocked, *ch.Blocked)
-		if r.blockedUntil = 0; *ch.Blocked {
-			r.blockedUntil = ch.BlockedUntil
+		// A block never shortens an earlier one: a timed block of many devices must not free a stolen one.
+		switch {
+		case !*ch.Blocked, ch.BlockedUntil == 0:
+			r.blockedUntil = 0
+		case r.flags&flagBlocked == 0, r.blockedUntil != 0:
+			r.blockedUntil = max(r.blockedUntil, ch.BlockedUntil)
 		}
+		r.setFlag(flagBlocked, *ch.Blocked)
 	}
 	return r, Result{}
 }

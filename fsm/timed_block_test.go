@@ -17,6 +17,7 @@ func TestTimedBlocksEnd(t *testing.T) {
 		w.must(blockUntil(key, 100))
 	}
 	w.must(blockUntil("d1", 200), blockUntil("d2", 0), &RemoveDevices{Keys: []DeviceKey{"d3"}}, assign("d0", "west"))
+	w.must(blockUntil("d1", 50), blockUntil("d2", 50)) // neither gets shorter
 	wantOverdue := func(now UnixTime, want string) {
 		t.Helper()
 		for _, tables := range []*Tables{w.Tables, w.reborn().Tables} {

@@ -86,7 +86,7 @@ func (a *app) deviceBlock(verb, short string, blocked bool) *cobra.Command {
 		known := !blocked || a.hasRecord(ctx, cl, args[0])
 		done := fmt.Sprintf("device %s %sed", cell(args[0]), verb)
 		if length > 0 {
-			done += " for " + length.String()
+			done += describeBlockLength(ctx, cl, args[0], length)
 		}
 		patch := client.DevicePatch{Blocked: &blocked, BlockSeconds: uint32(length.Seconds()), Close: order}
 		err = a.runWrite(ctx, w, done, func(o client.WriteOptions) (client.WriteResult, error) {

@@ -17,6 +17,14 @@ func describeBlock(d client.Device) string {
 	return "until " + d.BlockedUntil.Format(time.RFC3339)
 }
 
+// describeBlockLength ends the report of a timed block, which does not shorten an earlier one.
+func describeBlockLength(ctx context.Context, cl *client.Client, key string, length time.Duration) string {
+	if d, err := cl.Device(ctx, key); err == nil && d.Blocked && (d.BlockedUntil.IsZero() || time.Until(d.BlockedUntil) > length) {
+		return "; its earlier, longer block stays until you unblock it or it ends"
+	}
+	return " for " + length.String()
+}
+
 // hasRecord reports whether there is a record of a device. If that is not known, it is assumed.
 func (a *app) hasRecord(ctx context.Context, cl *client.Client, key string) bool {
 	_, err := cl.Device(ctx, key)

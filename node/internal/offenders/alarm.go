@@ -46,7 +46,7 @@ func (s *Service) describeFights(fights []fight) string {
 		if len(f.Addresses) == 1 {
 			from = "both " + from
 		}
-		parts = append(parts, fmt.Sprintf("two devices fight over the client ID %.64q in cluster %s, %s",
+		parts = append(parts, fmt.Sprintf("two devices fight over the client ID %q in cluster %s, %s",
 			f.Device.ClientID, s.nameCluster(f.Device.Cluster), from))
 	}
 	if more := len(fights) - namedFights; more > 0 {
