@@ -133,7 +133,7 @@ func TestConsistencyIsDocumented(t *testing.T) {
 			}
 		}
 	}
-	if found != 28 {
+	if found != 30 {
 		t.Errorf("%d operations take a consistency", found)
 	}
 }
