@@ -201,6 +201,7 @@ func (k *link) detach(why error) {
 	}
 	switch {
 	case s.share != nil:
+		s.share.noteLostLink()
 		k.out.buffer = s.share.appendFarewell(k.out.buffer, k)
 	case s.legsCtx.Err() == nil || l.retired:
 		k.out.buffer = append(k.out.buffer, mqtt.ClientDisconnect(k.version)...)

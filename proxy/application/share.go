@@ -41,6 +41,7 @@ type Share struct {
 	written              map[string]lastWrite // by topic, as far as this gateway has seen
 	arrived              map[fsm.DeviceKey]arrival
 	loops                loopWatch
+	ticked, thawed       time.Time // see noteTick
 	closing              bool
 	stopReason           string
 }
@@ -52,7 +53,7 @@ func (srv *Server) OpenShare(topic *fsm.SharedTopic, o ShareOptions) *Share {
 		Version: mqtt.V5, SessionExpiry: shareExpiry, ReceiveMaximum: prefetch,
 		ClientID: fmt.Appendf(nil, "turnout-share-%x", sum[:5])[:23], // all brokers accept 23 bytes
 	})
-	sh := &Share{session: s, opts: o, topic: topic, members: map[*leg]*member{}}
+	sh := &Share{session: s, opts: o, topic: topic, members: map[*leg]*member{}, ticked: time.Now()}
 	s.share, s.accepted, s.log = sh, true, srv.opts.Logger.With("shared_topic", topic.Filter)
 	s.subs.put(fsm.ApplicationFilter{Filter: topic.Filter, QoS: 1, NoLocal: true, RetainAsPublished: true, RetainHandling: 2})
 	s.updateLegs(srv.opts.Tables.Topology())
@@ -67,12 +68,9 @@ func (sh *Share) serve() {
 	helpers.Go(sh.followTables)
 	helpers.Go(sh.saveMembers)
 	helpers.Go(sh.fillMembers)
-	for last := time.Now(); pause(sh.ctx, sh.srv.timers.check/10); last = time.Now() {
-		// After a freeze another gateway has sent the waiting messages, and they must not follow newer ones.
-		if time.Since(last) > stallChecks*sh.srv.timers.check && sh.hasLostLegs() {
-			sh.end(endTakenOver)
-		}
+	for pause(sh.ctx, sh.srv.timers.check/10) {
 		sh.mu.Lock()
+		sh.noteTick()
 		sh.watchMembers()
 		sh.mu.Unlock()
 	}
@@ -83,12 +81,21 @@ func (sh *Share) serve() {
 	sh.writeMembers(sh.srv.ctx)
 }
 
-// hasLostLegs gives the links a moment to notice that their connections have ended.
-func (sh *Share) hasLostLegs() bool {
-	pause(sh.ctx, sh.srv.timers.retry/4)
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
-	return !slices.ContainsFunc(sh.legs, func(l *leg) bool { return l.link != nil })
+// noteTick notices that this process was frozen. The caller holds the session's lock.
+func (sh *Share) noteTick() {
+	now := time.Now()
+	if now.Sub(sh.ticked) > stallChecks*sh.srv.timers.check {
+		sh.thawed = now
+	}
+	sh.ticked = now
+}
+
+// noteLostLink ends the Share if it was just frozen. Another gateway has then taken the sessions and sent the waiting
+// messages, which must not come again behind newer ones. The caller holds the session's lock.
+func (sh *Share) noteLostLink() {
+	if sh.noteTick(); time.Since(sh.thawed) < stallChecks*sh.srv.timers.check {
+		sh.end(endTakenOver)
+	}
 }
 
 // finishCrossings lets the messages on their way arrive, so that the next gateway repeats none, and ends the legs.

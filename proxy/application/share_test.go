@@ -135,6 +135,22 @@ func TestUnfinishedMessageStaysAtItsOrigin(t *testing.T) {
 	})
 }
 
+// The links of a thawed gateway notice one by one that another gateway has taken their sessions.
+func TestThawedGatewayRepeatsNoMessage(t *testing.T) {
+	runShare(t, "groups/#", func(t *testing.T, w *world, sh *Share, _ *broker) {
+		w.east.link().publish(1, "groups/hall", "on")
+		w.west.link().expectMessage("on")
+		sh.mu.Lock()
+		sh.ticked = sh.ticked.Add(-4 * time.Second)
+		sh.mu.Unlock()
+		pass(time.Second / 2)
+		wantEqual(t, "it goes on while it has its links", sh.IsCurrent(sh.topic), true)
+		w.west.link().Close()
+		pass(5 * time.Second)
+		wantEqual(t, "connections to west", len(w.west.listLinks()), 1)
+	})
+}
+
 func TestTwoWritersEndWithOneValue(t *testing.T) {
 	runShare(t, "groups/#", func(t *testing.T, w *world, _ *Share, north *broker) {
 		write := func(b *broker, payload string) {

@@ -53,8 +53,6 @@ func (s *source) isWorthWaitingFor() bool {
 		return false
 	case s.awaitsKept(), (s.retried || s.wasDown) && !t.isSwitched() && !t.hasPassed(waits.slow, s.since):
 		return true // the gateways get their time to confirm anew, because they may have kept messages for it
-	case s.awaitsShared():
-		return true
 	case s.proof.drained && !s.proof.lagsBehind():
 		return false
 	case !t.isSwitched() && s.proof.caughtUp && (s != t.holder || t.hasPassed(waits.slow, t.announced)):

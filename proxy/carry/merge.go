@@ -96,8 +96,9 @@ func (m *merger) fill(now time.Time, limit int) (carried int, err error) {
 
 // chooseFeed returns the feed whose first packet may go to the device now, or nil.
 func (m *merger) chooseFeed() *feed {
+	var holds func(piece) bool
 	for _, f := range m.order {
-		if len(f.queue) > 0 {
+		if len(f.queue) > 0 && (holds == nil || !holds(f.queue[0])) {
 			id := f.queue[0].id
 			// The target alone keeps the limit itself.
 			hasRoom := len(m.open) < m.window || len(m.open) == f.open && f == m.feeds[len(m.feeds)-1]
@@ -107,6 +108,9 @@ func (m *merger) chooseFeed() *feed {
 		}
 		if f.blocking {
 			break
+		}
+		if f.holds != nil {
+			holds = f.holds
 		}
 	}
 	return nil

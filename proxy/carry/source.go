@@ -206,6 +206,9 @@ func (s *source) advance() {
 		t.layer.abandonIDs(&s.feed)
 	}
 	s.feed.blocking = !t.unordered && s.isWorthWaitingFor()
+	if s.feed.holds = nil; s.awaitsShared() {
+		s.feed.holds = s.isSharedMessage
+	}
 	outcome, marker := s.chooseReport(), s.proof.echo.passedOn
 	if outcome != s.reported && !t.announced.IsZero() && (marker == 0 || s.state == closed) {
 		s.reported = outcome

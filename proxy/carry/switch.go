@@ -85,14 +85,21 @@ func (s *source) awaitsKept() bool {
 // subscribed there. If the gateway that carries the topic is silent, the next one needs several seconds to take over.
 func (s *source) awaitsShared() bool {
 	t := s.t
-	if s != t.holder || t.isSwitched() || t.hasPassed(t.carrier.timing.outage, t.announced) {
+	return s == t.holder && s.state == draining && !t.announced.IsZero() && !t.unordered && !t.isSwitched() &&
+		!t.hasPassed(t.carrier.timing.outage, t.announced)
+}
+
+// isSharedMessage reports whether a packet is a live message on a topic that this broker shares. Stored values must not
+// wait that long, because newer ones could come from here first.
+func (s *source) isSharedMessage(p piece) bool {
+	topo := s.t.carrier.tables.Topology()
+	if p.kind != mqtt.PUBLISH || len(topo.SharedTopics) == 0 {
 		return false
 	}
-	topo := t.carrier.tables.Topology()
-	return slices.ContainsFunc(topo.SharedTopics, func(shared *fsm.SharedTopic) bool {
-		hears := func(sub fsm.Subscription) bool { return fsm.FiltersOverlap(sub.Filter, shared.Filter) }
+	message, _ := mqtt.ParsePublishHead(p.data) // an unknown topic, such as an alias, may be shared
+	return !message.Retain && slices.ContainsFunc(topo.SharedTopics, func(shared *fsm.SharedTopic) bool {
 		return shared.Stopped == "" && topo.Joins(shared, fsm.Leg{Cluster: s.place.Cluster}) &&
-			slices.ContainsFunc(t.restore.known, hears)
+			(len(message.Topic) == 0 || fsm.FiltersOverlap(string(message.Topic), shared.Filter))
 	})
 }
 
