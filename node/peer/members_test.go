@@ -308,7 +308,7 @@ func TestFollowerFarBehind(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 3)
 	f.tune = func(c *raft.Config) { c.TrailingLogs, c.SnapshotThreshold = 4, 1<<30 } // or the log would grow with the tables
-	f.adjust = func(o *Options) { // so that a busy machine costs no election
+	f.adjust = func(o *Options) {                                                    // so that a busy machine costs no election
 		o.Timing.Heartbeat, o.Timing.Election, o.Timing.Lease = 3*time.Second, 3*time.Second, 2*time.Second
 	}
 	for range 3 {
