@@ -214,7 +214,10 @@ func (sh *Share) aimAtDevice(key fsm.DeviceKey, m *message, places []fsm.Leg) (l
 		for _, former := range sh.listFormerPlaces(t, key, c) {
 			l := sh.findLeg(former)
 			if l == nil || l.link == nil && (sh.isHopeless(l) || time.Until(m.deadline) < sh.srv.timers.hold/10) {
-				repeats = !m.Retain && len(older) == 0 // the origin has kept a retained one, or a newer value
+				// The origin has kept a retained message, or a newer value. A device that arrived before this gateway took
+				// the topic must not get every message twice.
+				sawArrival := m.target != nil || c.number <= sh.arrived[key].number
+				repeats = sawArrival && !m.Retain && len(older) == 0
 				if down := sh.members[l]; repeats && down != nil {
 					sh.noteLoss(down, fmt.Sprintf("missed a message on %.128q, which its device may get late or twice", m.Topic))
 				}

@@ -102,6 +102,10 @@ func TestMessageAtTheNewBrokerSurvivesAnOutageOfTheOldOne(t *testing.T) {
 			taker.acknowledge(taker.expectMessage("on").ID)
 			w.east.listLinks()[0].expectAck(mqtt.PUBACK, 1, 0)
 			wantEqual(t, "the operator is told", strings.Contains(findMember(sh, "west").Loss, "late or twice"), !returns)
+			if pass(time.Second); !returns {
+				taker.publish(2, "devices/e/inbox", "later") // it does not come again
+				taker.expectAck(mqtt.PUBACK, 2, 0)
+			}
 		})
 	}
 }
