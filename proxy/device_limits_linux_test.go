@@ -89,6 +89,20 @@ func TestLimitsSlowLiveSessionsThroughAnUpgrade(t *testing.T) {
 	x.awaitLimited(0)
 }
 
+func TestLimitsFollowDevicesToTheStandby(t *testing.T) {
+	t.Parallel()
+	x, stream := newLineage(t), makeNumbered(1000)
+	x.AddCluster("lost", 0)
+	spec := x.Topology().Cluster("lost").Spec
+	spec.Standby, spec.DeviceLimits = "west", onePerSecond
+	x.Write(&fsm.PutCluster{Name: "lost", Spec: spec})
+	x.Write(&fsm.SwitchStandby{Cluster: "lost", On: true, IfVersion: x.Topology().Cluster("lost").Version})
+	x.Assign("d", "lost")
+	d, v := x.start().join(t, "tcp", entry{}, packet3("d"), accept3)
+	_, _ = d.Write(stream)
+	expectTrickle(t, v, stream)
+}
+
 func TestBacklogReachesTheBrokerBeforeTheEnd(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*lineage, *device){

@@ -58,6 +58,9 @@ func (p *pendingConn) takeTicket(c *mqtt.Connect) (admitted bool) {
 func (p *pendingConn) applyDeviceLimits(topo *fsm.Topology, c *mqtt.Connect) bool {
 	now, cluster := p.ls.loop.Now(), p.decision.Cluster
 	limits := cluster.Spec.DeviceLimits
+	if own := p.decision.Instead; own != nil {
+		limits = own.Spec.DeviceLimits.Over(limits)
+	}
 	if rule := topo.RuleOf(p.tenant); rule != nil {
 		limits = rule.DeviceLimits.Over(limits)
 	}

@@ -104,6 +104,9 @@ func (l *Limits) attachAll(ctx context.Context, loop *event.Loop, batch []*sessi
 func (l *Limits) findLimits(s *session.Session) fsm.DeviceLimits {
 	p := l.policy.Load()
 	limits := p.clusters[s.Place.Cluster]
+	if s.Away() == session.AtStandby {
+		limits = p.clusters[s.StandbyOf()].Over(limits)
+	}
 	if p.rules == nil {
 		return limits
 	}
