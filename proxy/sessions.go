@@ -42,6 +42,8 @@ type SessionInfo struct {
 	KeepAlive uint16    // seconds
 	Messages  [2]uint64 // PUBLISH packets from the device, and to it
 	Detailed  bool      // see session.Info
+	// Arriving says that the session is at a standby, where its carry has yet to subscribe.
+	Arriving bool
 }
 
 // Sessions returns the number of sessions.
@@ -62,6 +64,8 @@ func (g *Gateway) ListSessions(f SessionFilter, after uint64, limit int) (page [
 		}
 		page[i].FromDevice, page[i].ToDevice = s.Bytes()
 		page[i].Messages[0], page[i].Messages[1] = s.Messages()
+		owner := fsm.SessionOwner{Key: s.Key, Tenant: s.Tenant, ClientID: s.ClientID()}
+		page[i].Arriving = s.Away() == session.AtStandby && g.IsArriving(owner, fsm.Place(s.Place))
 	}
 	return page, next
 }

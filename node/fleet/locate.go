@@ -98,7 +98,7 @@ func (f *Fleet) listKeyByKey(ctx context.Context, id fsm.GatewayID, keys []fsm.D
 
 func (s *session) describeFor(position int) locator.Session {
 	return locator.Session{
-		Location: locator.Location{Cluster: s.Cluster, Node: s.Node, ClientID: string(s.ClientID), Will: s.Will},
+		Location: locator.Location{Cluster: s.Cluster, Node: s.Node, ClientID: string(s.ClientID), Will: s.Will, Arriving: s.Arriving},
 		Position: position, Tenant: s.Tenant, Since: s.Since, ID: s.ID,
 	}
 }

@@ -32,6 +32,7 @@ type session struct {
 	KeepAlive  uint16         `cbor:"16,keyasint,omitempty"`
 	Messages   [2]uint64      `cbor:"17,keyasint,omitzero"`
 	Detailed   bool           `cbor:"18,keyasint,omitempty"`
+	Arriving   bool           `cbor:"19,keyasint,omitempty"`
 }
 
 func newSession(s *proxy.SessionInfo) session {
@@ -39,6 +40,7 @@ func newSession(s *proxy.SessionInfo) session {
 		ID: s.ID, Key: []byte(s.Key), ClientID: []byte(s.ClientID), Cluster: s.Cluster, Node: s.Node, Listener: s.Listener, Remote: s.Remote,
 		Since: s.Since.UnixMilli(), Protocol: s.Version, FromDevice: s.FromDevice, ToDevice: s.ToDevice, Begun: int64(s.Begun), Tenant: s.Tenant,
 		Will: s.Will, Username: []byte(s.Username), KeepAlive: s.KeepAlive, Messages: s.Messages, Detailed: s.Detailed,
+		Arriving: s.Arriving,
 	}
 }
 

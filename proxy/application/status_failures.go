@@ -32,7 +32,7 @@ var remedies = map[string]string{
 	reasonUnavailable: "repair the broker or gateway that did not answer, if it is still down",
 	reasonBroker:      "check the broker's access rules and limits for the application's user",
 	reasonTooLarge: "raise the limit that the message exceeds: the listener's max_packet_bytes, " +
-		"or the maximum packet size of the broker or the application",
+		"which the memory budget caps, or the maximum packet size of the broker or the application",
 	reasonFilter:    "correct the filter in the application",
 	reasonBadPacket: "correct the application; the gateway closes the connection after such a packet",
 	reasonTooMany:   "use wildcards, or spread the filters over several connections",

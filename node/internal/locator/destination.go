@@ -78,7 +78,12 @@ func Choose(topo *fsm.Topology, f *Facts, p Policy) (d Destination, err error) {
 		d.Places, err = p.findAbsent(topo, f, d.Presence)
 	}
 	if d.Presence == Here && f.Home.Cluster != nil && topo.IsSwitchedLocally(f.Home.Cluster.ID) {
-		return d, err // without a quorum, the tables cannot learn that the session has left the lost cluster
+		// Without a quorum, the tables cannot learn that the session has left the lost cluster. Its connection knows.
+		if !slices.ContainsFunc(f.Found.At, func(at Location) bool { return at.Arriving }) {
+			return d, err
+		} else if !p.GuessHome {
+			return Destination{}, fsm.ErrPlaceUncertain
+		}
 	}
 	cluster, node := topo.ResolvePlace(f.Carried)
 	shared := func(at fsm.Place) bool { return topo.SharesSessions(f.Carried, at) }

@@ -68,6 +68,13 @@ func TestChoose(t *testing.T) {
 		record, _ := s.Device("a")
 		s.Home = FindHome(s.Topology(), &record)
 	}
+	loseSite := func(s *scene) {
+		s.Write(&fsm.RaiseFeatures{Level: fsm.Level7})
+		edit(s, func(c *fsm.ClusterSpec) { c.Standby, c.StandbyWithoutQuorum = "east", true })
+		s.SetLocalSwitches(map[fsm.ClusterID]fsm.LocalSwitch{s.Home.Cluster.ID: {Standby: "east", On: true}})
+		s.Carried = s.findPlace("w1")
+		s.connect("x", "e1")
+	}
 	for _, tc := range []struct {
 		name                 string
 		arrange              func(*scene)
@@ -99,6 +106,8 @@ func TestChoose(t *testing.T) {
 		{"not sticky, so the binding is stale", func(s *scene) {
 			edit(s, func(c *fsm.ClusterSpec) { c.NotSticky = true })
 		}, "w3 nowhere", "west nowhere"},
+		{"carried without a quorum", loseSite, "e1 here x", "e1 here x"},
+		{"but not subscribed yet", func(s *scene) { loseSite(s); s.Found.At[0].Arriving = true }, "w1 unknown x", "uncertain"},
 		{"on the standby", func(s *scene) {
 			s.EditSpec(func(c *fsm.ClusterSpec) { c.Standby = "east" })
 			s.Write(&fsm.SwitchStandby{Cluster: "west", On: true, IfVersion: s.Topology().Cluster("west").Version})

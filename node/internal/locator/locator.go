@@ -34,6 +34,7 @@ type Location struct {
 	Node     fsm.NodeID
 	ClientID string
 	Will     fsm.WillDigest
+	Arriving bool // at a standby that lacks its subscriptions so far
 }
 
 // Whereabouts is the result of a search for one device key. It leaves out the sessions of other tenants.
