@@ -213,6 +213,7 @@ func TestTimedBlockEndsWithoutALeader(t *testing.T) {
 	t.Parallel()
 	w, _ := oneCluster(t, testConfig())
 	for left, want := range map[time.Duration]byte{time.Hour: 5, -time.Minute: 0} {
+		w.ChangeDevice(fsm.DeviceChange{Key: "d", Blocked: new(false)}) // a longer block would stay
 		w.ChangeDevice(fsm.DeviceChange{Key: "d", Blocked: new(true), BlockedUntil: fsm.UnixTime(time.Now().Add(left).Unix())})
 		if got := w.tryLogin("d", "x"); got != want {
 			t.Errorf("with %s left: code %d", left, got)

@@ -50,7 +50,7 @@ func TestRefusedDevice(t *testing.T) {
 			b.sees("It is not connected.")
 			<-d.Done()
 			b.clicks("Block")
-			b.sees("until somebody unblocks it")
+			b.sees("until the block ends or somebody unblocks it")
 			b.presses(kb.Tab + kb.Enter)
 			b.sees("Would be refused")
 			s.refused(id, i)

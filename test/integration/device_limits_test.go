@@ -35,6 +35,8 @@ func TestOperatorFindsAndBlocksOffenders(t *testing.T) {
 	f.expect("device block flooder --for 0s", "--for must be")
 	f.expect("device block flooder --for 1h", "blocked for 1h")
 	f.expect("device export", `"blocked_until":`)
+	f.expect("device block flooder --for 1s", "longer block stays")
+	f.expect("device unblock flooder --wait all", "unblocked")
 	f.expect("device block flooder --for 1s --wait all", "blocked for 1s")
 	f.expect("device get flooder --output json", `"blocked": false`)
 	connect("flooder", 0)
