@@ -117,6 +117,10 @@ func (a *API) sendCommand(ctx context.Context, in *commandInput) (*answer[client
 	return a.sendToTarget(ctx, index, to, &in.Body)
 }
 
+// commandGrace is how long a running command may go on after the API begins to close. The old process of an upgrade
+// must not reject a command that only waits for a silent gateway.
+const commandGrace = 5 * time.Second
+
 func (a *API) sendToTarget(ctx context.Context, index uint64, to Target, body *client.Command) (*answer[client.CommandResult], error) {
 	cmd, p := parseCommand(body, &to.Cluster.Spec.Channel, "body")
 	if p != nil {
@@ -127,7 +131,11 @@ func (a *API) sendToTarget(ctx context.Context, index uint64, to Target, body *c
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(a.life, cancel)()
+	grace := commandGrace
+	if cmd.WaitReply > 0 {
+		grace = 0 // a reply can take longer than the stop
+	}
+	defer context.AfterFunc(a.life, func() { time.AfterFunc(grace, cancel) })()
 	res := a.opts.Commander.Send(ctx, to, cmd)
 	infoFrom(ctx).outcome = res.Outcome
 	return list(index, res), nil
