@@ -27,9 +27,8 @@ import (
 // have every step of the operator, every role, naps, a broadcast, retained values, and faults of gateways and brokers.
 const gateSeeds = "20,31,43,48,70,93,96,125,133,169,195,196"
 
-// panelSeeds join the gate's seeds, with the role Panel. Devices move while brokers are down in seed 7, and
-// while gateways are frozen in seed 10.
-var panelSeeds = []uint64{7, 10}
+// panelSeeds join the gate's seeds, with the role Panel. In seed 10, devices move while gateways are frozen.
+var panelSeeds = []uint64{3, 10}
 
 var (
 	program    = flag.String("program", "../../bin/turnout", "the build that is judged")

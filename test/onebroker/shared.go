@@ -202,17 +202,12 @@ func (e evidence) mayChangeGateway() bool {
 }
 
 // hasShareLossAlarm covers the messages of a round in which a member stayed down or lost the gateway's session.
-// A device that had a session there may also get them late, from its other broker.
 func (e evidence) hasShareLossAlarm() bool {
 	filter := e.history.findShare(e.Topic)
-	isLate := e.Kind == Reordered && !e.client.Application
-	if filter == "" || e.sent == nil || e.Kind != Lost && !isLate && (e.Kind != WrongRetained || len(e.Found) > 0) {
+	if filter == "" || e.sent == nil || e.Kind != Lost && (e.Kind != WrongRetained || len(e.Found) > 0) {
 		return false
 	}
 	return e.hasOutage(func(o *Outage) bool {
-		if isLate && !slices.Contains(o.Held.Sessions, e.Client) {
-			return false
-		}
 		namesIt := func(alarm string) bool {
 			return strings.HasPrefix(alarm, "shared_topic_loss") && strings.Contains(alarm, filter)
 		}
