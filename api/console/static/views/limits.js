@@ -72,7 +72,7 @@ export function watchOffenders(page) {
     const list = await page.get('/v1/devices:offenders', { limit: 10 }).catch((/** @type {Error} */ error) => error)
     if (list instanceof Error) return replace(element, problem(list))
     const more = list.total - list.items.length
-    replace(element, list.total ? section(title, partial(list), table(title, columns, list.items),
+    replace(element, list.total || list.partial ? section(title, partial(list), table(title, columns, list.items),
       more ? h('p', { class: 'muted' }, `turnout device offenders lists ${more} more.`) : null) : null)
   })
   return element
