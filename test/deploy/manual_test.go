@@ -12,8 +12,8 @@ import (
 	"testing"
 )
 
-// shell finds the blocks of a page that are marked as commands to run.
-var shell = regexp.MustCompile("(?ms)^```sh\n(.*?)^```$")
+// exampleStart separates the outputs of the examples in one script.
+const exampleStart = "--- next example ---"
 
 // Comments tell the reader, and the test, that a command fails or does not end.
 var (
@@ -31,8 +31,8 @@ var elsewhere = []string{
 	"docs/getting-started/docker.md", "docs/getting-started/install.md", "docs/getting-started/kubernetes.md",
 }
 
-// TestManual runs the commands of each page in one shell. Each page gets a fresh first cluster, so it cannot depend
-// on the commands of another page.
+// TestManual runs the commands of each page in one shell, and checks the output that the page shows. Each page gets a
+// fresh practice setup, so it cannot depend on the commands of another page.
 func TestManual(t *testing.T) {
 	t.Parallel()
 	binary(t)
@@ -44,26 +44,35 @@ func TestManual(t *testing.T) {
 	defer running.Wait()
 	slots := make(chan struct{}, 4) // not t.Parallel: the scripts mostly wait, so the number of CPUs is too low a limit
 	for _, page := range manualPages(t) {
-		script := commands(read(t, page))
-		if script == "" || slices.Contains(elsewhere, page) {
+		examples := manualExamples(read(t, page))
+		if len(examples) == 0 || slices.Contains(elsewhere, page) {
 			continue
 		}
 		if !slices.Contains(tutorials, page) {
-			script = commands(setup) + script
+			examples = append(manualExamples(setup), examples...)
 		}
 		slots <- struct{}{}
 		running.Go(func() {
 			defer func() { <-slots }()
-			t.Run(strings.TrimSuffix(filepath.Base(page), ".md"), func(t *testing.T) { runManual(t, script) })
+			t.Run(strings.TrimSuffix(filepath.Base(page), ".md"), func(t *testing.T) { runManual(t, examples) })
 		})
 	}
 }
 
-// commands returns the sh blocks of a page as a script for bash -e.
+// commands returns the sh blocks of a page.
 func commands(page string) string {
 	var out strings.Builder
-	for _, m := range shell.FindAllStringSubmatch(page, -1) {
-		out.WriteString(m[1])
+	for _, example := range manualExamples(page) {
+		out.WriteString(example.commands)
+	}
+	return out.String()
+}
+
+// exampleScript returns examples as a script for bash -e.
+func exampleScript(examples []manualExample) string {
+	var out strings.Builder
+	for _, example := range examples {
+		out.WriteString("echo '" + exampleStart + "'\n" + example.commands)
 	}
 	script := failing.ReplaceAllString(out.String(),
 		`if $1 >error.txt 2>&1; then echo 'want the error: $2'; false; fi; cat error.txt; grep -qF '$2' error.txt`)
@@ -72,14 +81,14 @@ func commands(page string) string {
 
 // runManual runs a script from the root of the repository. The script has a network and processes of its own, so the ports of the manual are free and
 // nothing is left behind.
-func runManual(t *testing.T, script string) {
+func runManual(t *testing.T, examples []manualExample) {
 	t.Helper()
 	root, err := filepath.Abs(file("."))
 	if err != nil {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	script = strings.NewReplacer("make build\n", "", "/tmp/first", dir, "/tmp/secure", dir).Replace(script)
+	script := strings.NewReplacer("make build\n", "", "/tmp/first", dir, "/tmp/secure", dir).Replace(exampleScript(examples))
 	path := filepath.Join(t.TempDir(), "manual.sh")
 	// As on a user's Debian: no directory of root's programs in the PATH, and the package's mosquitto on its port.
 	text := "set -e\nip link set lo up\n(/usr/sbin/mosquitto -p 1883 >/dev/null 2>&1 &)\nPATH=\"$PWD/bin:/usr/local/bin:/usr/bin:/bin\"\ncd '" + dir + "'\n" +
@@ -90,5 +99,10 @@ func runManual(t *testing.T, script string) {
 	out, err := run(bounded(t), root, "unshare", "--net", "--pid", "--fork", "--kill-child", "bash", path)
 	if err != nil {
 		t.Errorf("%v\n%s", err, out[max(0, len(out)-4000):])
+	}
+	for i, output := range strings.Split(strings.ReplaceAll(out, dir, "/tmp/first"), exampleStart)[1:] {
+		if line := examples[i].missingLine(output); line != "" {
+			t.Errorf("the page shows %q, but\n%sprinted:%s", line, examples[i].commands, output)
+		}
 	}
 }
