@@ -217,7 +217,7 @@ func (c *Config) Validate() error {
 	errs = append(errs, c.Upgrade.Validate())
 	s := c.Shutdown
 	wrong(s.Delay < 0 || s.Delay > 5*time.Minute, "shutdown.delay: must be 0s to 5m")
-	wrong(s.CloseRate < 1 || s.CloseRate > 100_000, "shutdown.close_rate: must be 1 to 100000 sessions per second")
+	wrong(s.CloseRate < 1 || s.CloseRate > 100_000, "shutdown.close_rate: must be 1 to 100000 connections per second")
 	wrong(s.Timeout < time.Second || s.Timeout > 24*time.Hour, "shutdown.timeout: must be 1s to 24h")
 	wrong(!validReference(s.ServerReference), "shutdown.server_reference: must be host or host:port, an IPv6 address in brackets, several with one space between them, at most %d bytes", maxReferenceBytes)
 	wrong(s.Delay >= s.Timeout, "shutdown.delay: must be less than shutdown.timeout")

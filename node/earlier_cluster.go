@@ -17,13 +17,13 @@ const detachedPoll = time.Second
 // findEarlierCluster describes a file that only a gateway with a cluster writes. It is empty if there is none.
 func (c *Config) findEarlierCluster() string {
 	if invite.DirIn(c.DataDir).HasInvited() {
-		return "the CA in " + c.DataDir + " has issued invites for an earlier cluster"
+		return "the CA in " + c.DataDir + " has issued invites for an earlier installation"
 	}
 	if _, err := os.Stat(filepath.Join(c.DataDir, fileBrokers)); err == nil {
-		return c.DataDir + " holds files of an earlier cluster"
+		return c.DataDir + " holds files of an earlier installation"
 	}
 	if names, _ := duty.ListBackupNames(c.Backup.Dir); len(names) > 0 {
-		return c.Backup.Dir + " holds backups of an earlier cluster"
+		return c.Backup.Dir + " holds backups of an earlier installation"
 	}
 	return ""
 }

@@ -16,7 +16,7 @@ import (
 func RefuseForgottenData(dir string, defaults ...string) error {
 	for _, other := range defaults {
 		if other != "" && !holdsCluster(dir) && holdsCluster(other) && !isInUse(other) {
-			return fmt.Errorf("%s holds the data of a cluster, but this start would use %s, which has none: "+
+			return fmt.Errorf("%s holds the data of an installation, but this start would use %s, which has none: "+
 				"to keep the data, set data_dir or --data-dir to %[1]s; for a new gateway, pass --data-dir %[2]s",
 				other, dir)
 		}

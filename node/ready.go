@@ -24,7 +24,7 @@ func (n *Node) ready() []string {
 	case status.Detached != "":
 		why = append(why, status.Detached)
 	case n.tables.Topology().Settings.ClusterID == "":
-		reason := "this gateway has not joined a cluster yet"
+		reason := "this gateway has not joined an installation yet"
 		if status.Problem != "" {
 			reason += ": " + status.Problem
 		}
@@ -32,14 +32,14 @@ func (n *Node) ready() []string {
 	case n.tables.Halted() != nil:
 		why = append(why, "the log contains an entry from a later release; upgrade this gateway")
 	case status.State == peer.StateRemoved:
-		why = append(why, "this gateway was removed from its cluster and no longer receives updates; move its data directory aside, and it can join as a new one")
+		why = append(why, "this gateway was removed from its installation and no longer receives updates; move its data directory aside, and it can join as a new one")
 	case status.Disk.Slow:
 		why = append(why, "writes to data_dir are very slow")
 	case !status.Complete && !n.peer.MayPlace():
 		why = append(why, "the tables have not caught up with the leader since the start")
 	case !status.Ready:
 		// A write with wait=all waits for the registered gateways, so an unregistered one must not get devices.
-		why = append(why, "this gateway is still registering with its cluster")
+		why = append(why, "this gateway is still registering with its installation")
 	case n.brokers.pending.Load():
 		why = append(why, "the tables do not have the brokers of --broker yet")
 	case n.brokers.shares.pending.Load():

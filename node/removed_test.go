@@ -61,7 +61,7 @@ func TestRemovedGatewayIsNotReady(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !r.Ready && strings.Contains(strings.Join(r.Reasons, "; "), "this gateway was removed from its cluster and no longer receives updates") {
+		if !r.Ready && strings.Contains(strings.Join(r.Reasons, "; "), "this gateway was removed from its installation and no longer receives updates") {
 			break
 		}
 		pause, end := context.WithTimeout(ctx, 20*time.Millisecond)

@@ -33,7 +33,7 @@ func TestNewDevicesFillTheEmptierCluster(t *testing.T) {
 		t.Errorf("%d devices went to the fuller cluster and %d to the other one, want 10 and 20", e, n)
 	}
 	e := w.gw.Explain(route.ExplainRequest{Key: "new"})
-	if !e.Records || e.ClusterBy != "policy" || !strings.Contains(strings.Join(e.Steps, " "), "fewest sessions for its weight") {
+	if !e.Records || e.ClusterBy != "policy" || !strings.Contains(strings.Join(e.Steps, " "), "fewest connections for its weight") {
 		t.Errorf("%+v", e)
 	}
 }

@@ -40,7 +40,7 @@ func (g *Gateway) ForecastReturns() func(*session.Session) bool {
 // another gateway. It spares those that are being carried, and returns the others. Do not call it on an event loop.
 func (g *Gateway) ShedSessions(ctx context.Context, sessions []*session.Session) (queued []*session.Session) {
 	ending := session.NewEnding(fsm.CloseReturn, relay.CauseMoved)
-	ending.Detail, ending.Text = "rebalanced", "the gateway had more than its share of the sessions"
+	ending.Detail, ending.Text = "rebalanced", "the gateway had more than its share of the connections"
 	checked := make(chan *session.Session, len(sessions)) // nil for one that stays
 	for _, s := range sessions {
 		check := func() {

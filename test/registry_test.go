@@ -93,7 +93,7 @@ func TestNewDevicesGoWhereFewAre(t *testing.T) {
 	other := w.fleet.Gateways()[1]
 	w.eventually("the other gateway knows the sessions", func() (bool, string) {
 		e, err := other.API().Explain(w.ctx, "new-0", client.ExplainQuery{})
-		return err == nil && e.Cluster == "east" && strings.Contains(e.Detail, "fewest sessions"), fmt.Sprint(e.Detail, err)
+		return err == nil && e.Cluster == "east" && strings.Contains(e.Detail, "fewest connections"), fmt.Sprint(e.Detail, err)
 	})
 	for i := range 5 {
 		id := fmt.Sprintf("new-%d", i)

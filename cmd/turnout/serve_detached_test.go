@@ -136,7 +136,7 @@ func TestGatewayWithLostDiskRefusesDevices(t *testing.T) {
 
 	wantRefusedStart(t, "already used", nil, t.TempDir(), "--invite-file", used, "--peer", second.peer)
 	stranger := s.start(t.TempDir(), "--peer", second.peer)
-	stranger.wantDetached("an existing cluster expects")
+	stranger.wantDetached("an existing installation expects")
 	stranger.stop()
 	second = s.start(t.TempDir(), "--invite-file", first.invite(), "--peer", second.peer)
 	defer second.stop()
@@ -145,7 +145,7 @@ func TestGatewayWithLostDiskRefusesDevices(t *testing.T) {
 	first.stop()
 	dir := t.TempDir()
 	stranger = s.start(dir, "--auto-tls", "--peer", first.peer)
-	stranger.wantDetached("an existing cluster expects")
+	stranger.wantDetached("an existing installation expects")
 	if r := run(t, nil, "", "gateway", "invite", "--url", stranger.url); !strings.Contains(r.stderr, "is detached") {
 		t.Errorf("a detached gateway answers a request for an invite with %q", r.stderr)
 	}

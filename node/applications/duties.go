@@ -41,7 +41,7 @@ func (g *gaps) describeLasting(list []client.Application) string {
 			continue
 		}
 		if next[a.ID] = (*g)[a.ID] + 1; next[a.ID] >= settleChecks {
-			texts = append(texts, fmt.Sprintf("application %.64q misses %s (%d of %d legs missing)",
+			texts = append(texts, fmt.Sprintf("application %.64q misses %s (%d of %d broker connections missing)",
 				a.ClientID, a.Problem, a.MissingLegs, a.LegCount))
 		}
 	}

@@ -82,7 +82,7 @@ func (f *Fleet) scan(ctx context.Context, r listRequest, after uint64) (listRepl
 	size := 0
 	for range maxScan / scanStep {
 		if err := ctx.Err(); err != nil {
-			return out, fmt.Errorf("scan sessions: %w", err)
+			return out, fmt.Errorf("scan connections: %w", err)
 		}
 		page, next := f.entrance.ListSessions(proxy.SessionFilter{}, after, scanStep)
 		for i := range page {

@@ -52,7 +52,7 @@ func (f *Fleet) closeOne(ctx context.Context, o api.CloseSessions) (client.Close
 	return client.ClosedSessions{Closed: len(r.IDs)}, convertError(err)
 }
 
-func noSession() error { return fsm.NewError(fsm.CodeNotFound, "session", "no such session") }
+func noSession() error { return fsm.NewError(fsm.CodeNotFound, "session", "no such connection") }
 
 // answerClose closes sessions of this gateway.
 func (f *Fleet) answerClose(_ context.Context, r closeRequest) (closeReply, error) {

@@ -34,7 +34,7 @@ func (f *Fleet) JudgeFleet(ctx context.Context) client.FleetHealth {
 	alarms := len(out.Problems)
 	if len(topo.Gateways) == 0 {
 		out.Problems = append(out.Problems, client.HealthProblem{
-			Kind: "gateway", Text: "this gateway has not joined a cluster", Remedy: "Start the gateways of peer.join.",
+			Kind: "gateway", Text: "this gateway has not joined an installation", Remedy: "Start the gateways of peer.join.",
 		})
 	}
 	for _, id := range missing {

@@ -129,7 +129,7 @@ func (a *Authority) renewCertificate(der []byte, csr *x509.CertificateRequest, l
 	id, label := fsm.GatewayID(old.Subject.SerialNumber), old.Subject.CommonName
 	isOwner := func(m Member) bool { return m.ID == id && strings.EqualFold(m.Name, label) }
 	if !slices.ContainsFunc(a.cluster().Members, isOwner) || a.IsRemoved(id) {
-		return reply{}, errors.New("the gateway is not a member of the cluster; it needs a new invite")
+		return reply{}, errors.New("the gateway is not a member of the installation; it needs a new invite")
 	}
 	if err := a.CheckIssuer(); err != nil {
 		return reply{}, err

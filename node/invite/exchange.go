@@ -53,7 +53,7 @@ type reply struct {
 var (
 	errRefused = errors.New("refused")
 	errForeign = errors.New("this gateway does not hold the expected authority: " +
-		"it belongs to another cluster, or the authority was moved or replaced")
+		"it belongs to another installation, or the authority was moved or replaced")
 )
 
 // askAuthority sends one request, after the other side has proved that it is the pinned authority.

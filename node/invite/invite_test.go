@@ -146,7 +146,7 @@ func TestRefusedTokens(t *testing.T) {
 	s, who := newStand(t), newApplicant("gw-2")
 	foreign, unknown, expired := newStand(t).invite(), s.invite(), s.invite()
 	foreign.address = s.address
-	s.wantRefusal(foreign, who, "belongs to another cluster")
+	s.wantRefusal(foreign, who, "belongs to another installation")
 	unknown.secret[0]++
 	s.wantRefusal(unknown, who, "is unknown")
 	s.ahead.Store(int64(time.Hour))
@@ -176,7 +176,7 @@ func TestApplicants(t *testing.T) {
 		{ID: id, Name: "invites.authority"}:       "malformed",
 		{ID: id, Name: "*"}:                       "malformed",
 		{ID: "", Name: "gw-2"}:                    "malformed",
-		{ID: id, Name: "gw-2", Cluster: "theirs"}: "belongs to another cluster",
+		{ID: id, Name: "gw-2", Cluster: "theirs"}: "belongs to another installation",
 		{ID: first.ID, Name: "gw-1"}:              "is running",
 		{ID: stopped.ID, Name: "gw-2"}:            "must keep",
 	} {

@@ -62,7 +62,7 @@ func (a *Authority) CreateInviteBy(ttl time.Duration, by fsm.Author) (token stri
 	case ttl < time.Second || ttl > maxTTL:
 		return "", s, fsm.NewError(fsm.CodeInvalid, "ttl_seconds", "an invite must be valid for 1s to 24h")
 	case cluster.ID == "":
-		return "", s, fsm.NewError(fsm.CodeNoLeader, "", "the cluster is not founded yet")
+		return "", s, fsm.NewError(fsm.CodeNoLeader, "", "the installation is not founded yet")
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -143,7 +143,7 @@ func admitApplicant(who Applicant, cluster Cluster, records map[string]record, n
 	case !ok || !wire.IsID(who.ID):
 		return "", errors.New(refusalMalformed)
 	case who.Cluster != "" && who.Cluster != cluster.ID:
-		return "", errors.New("the data directory belongs to another cluster than the invite; use another one")
+		return "", errors.New("the data directory belongs to another installation than the invite; use another one")
 	}
 	taken := map[string]bool{}
 	for _, m := range cluster.Members {

@@ -54,7 +54,7 @@ type Ledger struct {
 var (
 	errStopped     = errors.New("the gateway is stopping")
 	errUnconfirmed = errors.New("a gateway did not confirm")
-	errElsewhere   = errors.New("the tables have the session at another place")
+	errElsewhere   = errors.New("the tables have the session at another broker")
 )
 
 // New returns a Ledger, which must be closed. It runs goroutines only while it has work.

@@ -265,7 +265,7 @@ func (m *Moves) PlanMove(ctx context.Context, in client.MoveSpec) (client.MovePl
 	}
 	closeRate := topo.Settings.Closing.Rate()
 	if closeRate == 0 && p.spec.Close != fsm.CloseNextConnect && out.Connected > 0 {
-		out.Warnings = append(out.Warnings, "closing of sessions is stopped in the settings: connected devices wait until it is allowed again")
+		out.Warnings = append(out.Warnings, "closing of connections is stopped in the settings: connected devices wait until it is allowed again")
 	}
 	out.Seconds = roundUpSeconds(estimateDuration(&p.spec, p.devices, out.Connected, closeRate))
 	out.Warnings = append(out.Warnings, p.warnings(topo, to)...)

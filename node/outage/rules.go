@@ -92,7 +92,7 @@ func judgeDevices(name fsm.ClusterName, records int, s health.Summary, sample *h
 	// The outcomes exclude sessions that were closed by order; the counts exclude devices that come and go all day.
 	lost := min(refused+sample.Count(health.Lost, health.Memory), s.Peak-s.Sessions)
 	if lost >= minLost && 2*lost > s.Peak {
-		const text = "the cluster %s lost most of its sessions without an order: %d left"
+		const text = "the cluster %s lost most of its connections unexpectedly: %d left"
 		return finding{peer.AlarmSessionsLost, fmt.Sprintf(text, name, s.Sessions), reconnectGrace}
 	}
 	return finding{}

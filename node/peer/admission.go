@@ -36,10 +36,10 @@ func (a *admission) answerJoin(ctx context.Context, c link.Request[joinRequest])
 	defer cancel()
 	node := a.raft.Load()
 	if node == nil {
-		return joinReply{}, link.Refuse(fsm.CodeNoLeader, "not a member of a cluster")
+		return joinReply{}, link.Refuse(fsm.CodeNoLeader, "not a member of an installation")
 	}
 	if c.Body.Cluster != "" && c.Body.Cluster != a.clusterID() {
-		return joinReply{}, link.Refuse(fsm.CodeConflict, "the gateway belongs to another cluster")
+		return joinReply{}, link.Refuse(fsm.CodeConflict, "the gateway belongs to another installation")
 	}
 	if !c.Forwarded && c.Body.ID != c.From.Source {
 		return joinReply{}, link.Refuse(fsm.CodeInvalid, "a gateway can join only for itself, not for another gateway")
@@ -90,9 +90,9 @@ func (a *admission) admit(ctx context.Context, node *consensus, req joinRequest)
 	case known == nil && a.established.Load() != node.CurrentTerm():
 		return link.Refuse(fsm.CodeNoLeader, "the leader's term has just begun")
 	case known == nil && a.isDetached():
-		return link.Refuse(fsm.CodeConflict, "the gateway at this address is detached from its cluster; join through a member")
+		return link.Refuse(fsm.CodeConflict, "the gateway at this address is detached from its installation; join through a member")
 	case known == nil && req.HasData:
-		return link.Refuse(fsm.CodeNotFound, "not in the configuration of the cluster: it was removed")
+		return link.Refuse(fsm.CodeNotFound, "not in the configuration of the installation: it was removed")
 	case known != nil && !req.HasData && known.Suffrage == raft.Voter:
 		// It has voted and acknowledged writes. With an empty disk it would vote again, and differently.
 		return link.Refuse(fsm.CodeConflict, "this id is a voter's, but its data is gone: move the whole data directory aside, gateway-id too, and it joins as a new gateway; "+
@@ -100,7 +100,7 @@ func (a *admission) admit(ctx context.Context, node *consensus, req joinRequest)
 	case known != nil && known.Address == at.ServerAddress():
 		return nil
 	case known == nil && req.Features < level:
-		return link.Refuse(fsm.CodeUnsupported, "this cluster uses feature level %d, the release of the gateway knows %d: upgrade it", level, req.Features)
+		return link.Refuse(fsm.CodeUnsupported, "this installation uses feature level %d, the release of the gateway knows %d: upgrade it", level, req.Features)
 	}
 	if known != nil { // checkMoved must hear who answers at each address now
 		a.link.CloseIdleProbes()

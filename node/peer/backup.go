@@ -51,7 +51,7 @@ func (p *Peer) notLeader(c *consensus) error {
 func (p *Peer) SaveSnapshot(ctx context.Context, w io.Writer) (backup.Header, error) {
 	c := p.raft.Load()
 	if c == nil {
-		return backup.Header{}, fsm.NewError(fsm.CodeConflict, "", "this gateway is not a member of a cluster yet")
+		return backup.Header{}, fsm.NewError(fsm.CodeConflict, "", "this gateway is not a member of an installation yet")
 	}
 	h := backup.Header{
 		ClusterID: p.ClusterID(), Gateway: p.id, Name: p.opts.Name, Release: p.opts.Release, Index: p.tables.Index(), Term: c.CurrentTerm(),
@@ -156,7 +156,7 @@ func (t restoreTarget) Install(ctx context.Context, s *backup.Snapshot) error {
 		}
 		return fsm.NewError(fsm.CodeConflict, "", "Raft refused the backup; nothing was restored, try again")
 	}
-	p.alarms.set(alarmRestore, "a restore was begun here, and the cluster did not confirm it")
+	p.alarms.set(alarmRestore, "a restore was begun here, and the installation did not confirm it")
 	return unknown("the restore was begun, but not confirmed; compare the checksums of all gateways")
 }
 

@@ -154,7 +154,7 @@ func (m *membership) answerPrepare(_ context.Context, c link.Request[prepareRequ
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.clusterID() != "" || m.raft.Load() != nil {
-		return deny("already a member of a cluster")
+		return deny("already a member of an installation")
 	}
 	if req.Initiator != c.From.Source || !wire.IsID(req.Initiator) || req.Initiator >= m.id || !slices.Contains(req.Candidates, m.id) {
 		return deny("not asked for by the gateway with the lowest id")
@@ -173,7 +173,7 @@ func (m *membership) answerPrepare(_ context.Context, c link.Request[prepareRequ
 	case err != nil:
 		return deny("%v", err)
 	case len(members) > 0:
-		return deny("this gateway sees a cluster")
+		return deny("this gateway sees an installation")
 	case slices.ContainsFunc(empty, func(g gossip.Member) bool { return g.ID < req.Initiator }):
 		return deny("this gateway sees a lower id")
 	}
@@ -196,7 +196,7 @@ func (m *membership) answerCommit(_ context.Context, c link.Request[bootstrapRec
 		if m.clusterID() == rec.Cluster {
 			return commitReply{}, nil
 		}
-		return commitReply{}, link.Refuse(fsm.CodeConflict, "this gateway is a member of another cluster")
+		return commitReply{}, link.Refuse(fsm.CodeConflict, "this gateway is a member of another installation")
 	}
 	to, err := datadir.ReadID(m.path(datadir.FilePromise))
 	if err != nil || fsm.GatewayID(to) != rec.Initiator || m.clusterID() != "" {
@@ -210,7 +210,7 @@ func (m *membership) answerCommit(_ context.Context, c link.Request[bootstrapRec
 		return commitReply{}, link.Refuse(fsm.CodeNoLeader, "the addresses of peer.join have not been asked yet")
 	}
 	if slices.ContainsFunc(m.gossip.Alive(), func(g gossip.Member) bool { return g.Cluster != "" && g.Cluster != rec.Cluster }) {
-		return commitReply{}, link.Refuse(fsm.CodeConflict, "this gateway sees another cluster")
+		return commitReply{}, link.Refuse(fsm.CodeConflict, "this gateway sees another installation")
 	}
 	if err := m.adopt(rec); err != nil {
 		m.logger.Error("bootstrap", "error", err)
@@ -280,7 +280,7 @@ func (m *membership) deliver(rec bootstrapRecord) {
 			switch {
 			case errors.As(err, &refused) && refused.Code == fsm.CodeConflict:
 				m.setProblem(slog.LevelWarn, fmt.Sprintf("gateway %s takes no part in the bootstrap that this one led or followed: %s. "+
-					"If the others have a cluster without this gateway, move its data_dir aside", v.ID, refused.Message))
+					"If the others have an installation without this gateway, move its data_dir aside", v.ID, refused.Message))
 			case err != nil:
 				m.logger.Info("bootstrap record not delivered", "voter", v.ID, "error", err)
 			}

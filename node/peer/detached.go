@@ -20,7 +20,7 @@ const (
 	// fileSeparate is the operator's word that this gateway is meant to be a cluster of its own.
 	fileSeparate = "separate-cluster"
 
-	signDialed = "an existing cluster expects one of its gateways at this address"
+	signDialed = "an existing installation expects one of its gateways at this address"
 	// noticeWindow limits the effect of a dial, which proves nothing: after a lost disk the two sides share no CA.
 	// A dial stops only a cluster that is younger than this, and one with devices only until this long after the last.
 	noticeWindow = 10 * time.Minute
@@ -148,7 +148,7 @@ func (m *membership) describeOtherCluster() (text string, stop bool) {
 	case !dialed && d.sign == signDialed && m.tables.Len() > 0:
 		m.storeSign("")
 	}
-	separate := "to run a separate cluster, create the file " + m.path(fileSeparate)
+	separate := "to run a separate installation, create the file " + m.path(fileSeparate)
 	switch {
 	case d.sign == signDialed:
 		return fmt.Sprintf("%s, but this gateway started without its data, so it refuses devices; to join, %s "+
@@ -158,7 +158,7 @@ func (m *membership) describeOtherCluster() (text string, stop bool) {
 			"if it was the only gateway, run turnout snapshot restore; to join the others, %s; %s",
 			d.sign, adviceJoin, separate), true
 	case dialed:
-		return fmt.Sprintf("%s; this gateway has its own cluster and still serves devices; to join, %s; %s",
+		return fmt.Sprintf("%s; this gateway has its own installation and still serves devices; to join, %s; %s",
 			signDialed, adviceJoin, separate), false
 	}
 	return "", false

@@ -141,7 +141,7 @@ func TestMixedReleases(t *testing.T) {
 	// From now on a gateway of the older release does not get in.
 	stranger := f.add()
 	eventually(t, "refusal", func() error {
-		if s := stranger.Status(); !strings.Contains(s.Problem, fmt.Sprintf("this cluster uses feature level %d, the release of the gateway knows %d", nextLevel, fsm.LatestFeatures)) {
+		if s := stranger.Status(); !strings.Contains(s.Problem, fmt.Sprintf("this installation uses feature level %d, the release of the gateway knows %d", nextLevel, fsm.LatestFeatures)) {
 			return fmt.Errorf("%q", s.Problem)
 		}
 		return nil

@@ -75,7 +75,7 @@ func (m *membership) joinCluster(members []gossip.Member) {
 // admitted starts Raft after the leader added this gateway.
 func (m *membership) admitted(cluster string) error {
 	if !wire.IsID(cluster) {
-		return errors.New("the leader did not say which cluster it belongs to")
+		return errors.New("the leader did not say which installation it belongs to")
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

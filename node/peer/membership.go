@@ -132,7 +132,7 @@ func (m *membership) tryEnrol(seen *view) {
 		m.joinCluster(members)
 		return
 	case m.clusterID() != "":
-		m.setProblem(slog.LevelWarn, "this gateway belongs to a cluster but has no data; it waits for a member to join again")
+		m.setProblem(slog.LevelWarn, "this gateway belongs to an installation but has no data; it waits for a member to join again")
 		return
 	}
 	ids := make([]fsm.GatewayID, len(empty))
@@ -167,7 +167,7 @@ func (m *membership) doubt() string {
 	case !m.seedsTried.Load():
 		return "the addresses of peer.join have not been asked yet"
 	case m.config.Expect == 1 && len(*silent) > 0:
-		return fmt.Sprintf("no answer from %s, which may belong to a cluster, so none is founded with expect: 1; start it, or take it out of peer.join",
+		return fmt.Sprintf("no answer from %s, which may belong to an installation, so none is founded with expect: 1; start it, or take it out of peer.join",
 			strings.Join(*silent, ", "))
 	}
 	return ""

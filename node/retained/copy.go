@@ -59,7 +59,7 @@ type Report struct {
 }
 
 // ErrDeferred is the Report.Err of a run that has left values for after the switch. See Copy.Queues.
-var ErrDeferred = errors.New("some values wait for the switch")
+var ErrDeferred = errors.New("some values wait until the gateways publish at the new broker")
 
 // maxReported bounds the lists of a Report.
 const maxReported = 10

@@ -84,14 +84,14 @@ func (c *connection) probeMarkers() error {
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) && len(echo.listing.silent) > 0 {
 		if err := c.catchUp(echo); errors.Is(err, os.ErrDeadlineExceeded) {
-			return fmt.Errorf("probe markers: %w", err)
+			return fmt.Errorf("wait for test message: %w", err)
 		}
 	}
 	switch {
 	case probe.err != nil, err != nil && len(echo.listing.silent) > 0:
 		return errMarkerDenied
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return fmt.Errorf("store marker: %w", errNotStored)
+		return fmt.Errorf("store test message: %w", errNotStored)
 	}
 	c.listsWildcards = len(probe.listing.Messages) > 0
 	return err

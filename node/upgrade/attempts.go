@@ -89,7 +89,7 @@ func (a *Attempts) runAttempt(ctx context.Context, record client.Upgrade, attemp
 	for _, group := range record.NotKept {
 		ending += group.Sessions
 	}
-	supervisor.reportSuccessor(next, fmt.Sprintf("upgrade %s succeeded: release %s kept %d of %d sessions",
+	supervisor.reportSuccessor(next, fmt.Sprintf("upgrade %s succeeded: release %s kept %d of %d connections",
 		record.ID, next.Release, record.Kept, record.Kept+ending))
 	replaced(next)
 	a.Logger.Info("upgrade succeeded", "id", record.ID, "release", next.Release, "pid", next.PID, "kept", record.Kept,

@@ -59,7 +59,7 @@ type Gateway struct {
 
 var (
 	errClosed   = errors.New("the gateway is not open")
-	errPortable = errors.New("sessions can only be handed over on Linux")
+	errPortable = errors.New("connections can only be handed over on Linux")
 )
 
 func (g *Gateway) findLoops() ([]*event.Loop, error) {

@@ -83,7 +83,7 @@ func (r *Receiver) Prepare(state []byte, files []int) (*Prepared, error) {
 	}
 	if err != nil {
 		p.Discard()
-		return nil, fmt.Errorf("prepare sessions: %w", err)
+		return nil, fmt.Errorf("prepare connections: %w", err)
 	}
 	return p, nil
 }
@@ -93,7 +93,7 @@ func (p *Prepared) readState(encoded []byte) error {
 		return err
 	}
 	if n := len(p.state.Sessions); len(p.files) != 2*n {
-		return fmt.Errorf("%d sessions came with %d file descriptors; check the limit of open files", n, len(p.files))
+		return fmt.Errorf("%d connections came with %d file descriptors; check the limit of open files", n, len(p.files))
 	}
 	if slices.ContainsFunc(p.state.Records, func(r Record) bool { return r.Queue > Confirmations }) {
 		return fmt.Errorf("a record is for a queue above %d", Confirmations)
@@ -102,11 +102,11 @@ func (p *Prepared) readState(encoded []byte) error {
 	for i := range p.state.Sessions {
 		s := &p.state.Sessions[i]
 		if s.ID <= last {
-			return fmt.Errorf("session %d follows session %d", s.ID, last)
+			return fmt.Errorf("connection %d follows connection %d", s.ID, last)
 		}
 		info, err := p.receiver.checkSession(s)
 		if err != nil {
-			return fmt.Errorf("session %d: %w", s.ID, err)
+			return fmt.Errorf("connection %d: %w", s.ID, err)
 		}
 		last, p.infos = s.ID, append(p.infos, info)
 	}

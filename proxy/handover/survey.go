@@ -27,7 +27,7 @@ const (
 func (r Reason) Text() string {
 	switch r {
 	case Ending:
-		return "the session is already ending"
+		return "the connection is already ending"
 	case ListenerChanged:
 		return "the new configuration removes the listener, or changes its role, its transport or tls.hand_over"
 	case ClusterChanged:
@@ -79,7 +79,7 @@ func surveySessions(g *Gateway, encoded []byte) (*selector, Survey, error) {
 	}
 	survey := sel.countSessions()
 	if need := 2 * survey.countCandidates(); need > t.Descriptors {
-		return nil, survey, fmt.Errorf("%d sessions need %d file descriptors, and the limit of the new process leaves %d",
+		return nil, survey, fmt.Errorf("%d connections need %d file descriptors, and the limit of the new process leaves %d",
 			survey.countCandidates(), need, t.Descriptors)
 	}
 	return sel, survey, nil

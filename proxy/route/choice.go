@@ -74,9 +74,9 @@ func (e *Explanation) tellLeastLoaded(req *Request, cluster string) {
 	case req.Choice.Refusal != Routed:
 		e.step("The policy for unknown devices is least_loaded, and every cluster is full, has no weight, or has no node that is up and takes new devices.")
 	case req.Choice.Cluster == 0:
-		e.step("The policy for unknown devices is least_loaded. This gateway does not know the number of sessions yet, so the hash chooses %q by weight.", cluster)
+		e.step("The policy for unknown devices is least_loaded. This gateway does not know the number of connections yet, so the hash chooses %q by weight.", cluster)
 	default:
-		e.step("The policy for unknown devices sends them to the cluster with the fewest sessions for its weight, which is %q now.", cluster)
+		e.step("The policy for unknown devices sends them to the cluster with the fewest connections for its weight, which is %q now.", cluster)
 	}
 }
 
@@ -85,7 +85,7 @@ func (e *Explanation) tellAsked(p *fsm.Policy, req *Request, cluster string) {
 	case req.Choice.Refusal == RegistryRefused:
 		e.step("The policy for unknown devices is ask, and the registry refused the device lately.")
 	case req.Choice.Refusal == RegistryLater:
-		e.step("The policy for unknown devices is ask, and the registry had no place for the device yet.")
+		e.step("The policy for unknown devices is ask, and the registry had no cluster for the device yet.")
 	case req.Choice.Refusal != Routed:
 		e.step("The policy for unknown devices is ask. If the registry does not answer, the fallback least_loaded applies, and every cluster is full, has no weight, or has no node that is up and takes new devices.")
 	case req.Choice.Asked:

@@ -49,7 +49,7 @@ func TestExplainRefusals(t *testing.T) {
 	for choice, says := range map[Choice]string{
 		{}:                         "asks http://registry when the device connects",
 		{Refusal: RegistryRefused}: "the registry refused the device lately",
-		{Refusal: RegistryLater}:   "had no place for the device yet",
+		{Refusal: RegistryLater}:   "had no cluster for the device yet",
 	} {
 		e := Explain(none.view(), ExplainRequest{Key: "unknown"}, Gateway{
 			Device: none.Device, MayPlace: func() bool { return true }, Health: none.cooling, Limit: 4, Choose: func(*View, fsm.DeviceKey, *Request) Choice { return choice },

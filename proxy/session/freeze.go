@@ -25,7 +25,7 @@ func (t *Table) IDLimit() (limit uint64) {
 // SkipIDs leaves the first ids of each shard to inherited sessions. Call it before the table has any session.
 func (t *Table) SkipIDs(limit uint64) error {
 	if limit > 1<<idBits-idGap {
-		return fmt.Errorf("session IDs are used up at %d; restart the gateway", limit)
+		return fmt.Errorf("connection IDs are used up at %d; restart the gateway", limit)
 	}
 	t.skipped = limit
 	for i := range t.shards {

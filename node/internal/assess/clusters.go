@@ -127,7 +127,7 @@ func (t *Tally) reportConnected(ctx context.Context) {
 			}
 			t.report.add(ofDevices(devicesStranded, fmt.Sprintf("will stay connected to %s, which the tables forget: "+
 				"commands and applications may not reach them", describePlace(before, fsm.Place(leg))),
-				`move them or drain the node first, or close their sessions afterwards with "turnout session close"`),
+				`move them or drain the node first, or close their connections afterwards with "turnout session close"`),
 				group{count: at.Sessions})
 		}
 	}

@@ -184,7 +184,7 @@ func (t *Tally) reportCarried(p *path, n *pathCount) (copies bool) {
 		remedy := fmt.Sprintf(`"turnout cluster set %s --device-subscriptions 'devices/{key}/cmd,...'" states them`, from.Name)
 		if len(from.Spec.DeviceSubscriptions) > 0 {
 			remedy = "--device-subscriptions does not cover devices with + or # in their key, or with filters that " +
-				"could not be noted: let them subscribe again first"
+				"could not be recorded: let them subscribe again first"
 		}
 		t.report.add(ofDevices(subscriptionsUnknown,
 			fmt.Sprintf("may lose unknown subscriptions in cluster %s", from.Name), remedy), n.unknownSubscriptions)

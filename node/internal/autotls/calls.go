@@ -194,14 +194,14 @@ func (s *Service) KeepHistory(ctx context.Context) {
 
 var errRemoved = &fsm.Error{
 	Code: fsm.CodeNoLeader, Item: -1, Cause: fsm.ErrRemoved,
-	Message: "the gateway with the authority was removed from its cluster",
+	Message: "the gateway with the authority was removed from its installation",
 }
 
 // checkIssuer keeps a removed or detached gateway from using the authority's key. It asks the others, because it may
 // not know of its removal yet. Their silence is no refusal: invites must work without a quorum.
 func (s *Service) checkIssuer() error {
 	if s.peer.Detached() {
-		return fsm.NewError(fsm.CodeConflict, "", "gateway %s is detached from its cluster; see turnout status", s.name)
+		return fsm.NewError(fsm.CodeConflict, "", "gateway %s is detached from its installation; see turnout status", s.name)
 	}
 	if s.peer.Status().State == peer.StateRemoved {
 		return errRemoved

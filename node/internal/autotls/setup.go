@@ -79,7 +79,7 @@ func (s Setup) Prepare(ctx context.Context, environ []string) error {
 		return fmt.Errorf("read certificate: %w", err)
 	case token != nil && dir.HasOtherAuthority(*token):
 		return fmt.Errorf("the invite is from another authority than the certificate in %s: start without the invite, "+
-			"use another data directory, or move %[1]s aside if the cluster's authority was replaced", dir)
+			"use another data directory, or move %[1]s aside if the installation's authority was replaced", dir)
 	case s.isNamedAfterHost():
 		*s.Name = certificate.Subject.CommonName
 	case !strings.EqualFold(*s.Name, certificate.Subject.CommonName):

@@ -64,7 +64,7 @@ type Session struct {
 }
 
 // ErrPartial says that a gateway has answered, but could not list all sessions.
-var ErrPartial = errors.New("the list of sessions is incomplete")
+var ErrPartial = errors.New("the list of connections is incomplete")
 
 // Directory knows which gateways to ask for a device. *directory.Directory is one.
 type Directory interface {

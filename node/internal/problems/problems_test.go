@@ -17,6 +17,7 @@ func TestMarkConsequences(t *testing.T) {
 		{"cluster_down", "the cluster west has no usable node; the cluster empty has no usable node", none},
 		{"standby", "no node of the cluster west answered, so its devices go to east", west},
 		{"sessions_lost", "the cluster east lost most of its sessions without an order: 1 left", east},
+		{"sessions_lost", "the cluster east lost most of its connections unexpectedly: 1 left", east},
 		{"cluster_refusing", "the cluster east refuses most of its known devices", none},
 		{"cluster_refusing", "the cluster west refuses most of its known devices", west},
 		{"application_leg", `application "a" misses west: refused; retrying (1 of 2 legs missing)`, west},

@@ -118,7 +118,7 @@ func (b *Balancer) answerLoad(_ context.Context, r loadRequest) (loadReply, erro
 	case b.Tables.Index() < r.Run: // a device that reconnects here would look old, and could be closed again
 		out.Busy = "has not caught up with the leader"
 	case hasDrainingSessions(topo, sessions):
-		out.Busy = "still has sessions at a broker node that is being drained"
+		out.Busy = "still has connections at a broker node that is being drained"
 	}
 	if r.CountSpared {
 		limit := topo.Settings.Rebalance.WithDefaults().MaxKeepAlive

@@ -87,7 +87,7 @@ func (r *run) playRound(ctx context.Context, before *survey) (stopReason string)
 	r.size = max(firstRound, min(2*r.size, r.excess/10, roundSeconds*rate, before.countExcess()*4/5))
 	quotas := before.splitRound(r.size)
 	if len(quotas) == 0 {
-		return fmt.Sprintf("an excess of %d sessions remains, because the devices have a keep alive of 0 or above %d s, "+
+		return fmt.Sprintf("an excess of %d connections remains, because the devices have a keep alive of 0 or above %d s, "+
 			"would reconnect to another broker, or have connected since the start",
 			before.countExcess(), before.settings.MaxKeepAlive)
 	}

@@ -74,7 +74,7 @@ func (b *Balancer) takeSurvey(ctx context.Context, r loadRequest) *survey {
 func (b *Balancer) findHold(topo *fsm.Topology) string {
 	switch {
 	case len(topo.Gateways) == 0:
-		return "this gateway has not joined a cluster yet"
+		return "this gateway has not joined an installation yet"
 	case topo.Settings.Closing.Stopped:
 		return string(fsm.HoldStopped)
 	case b.Upgrading():

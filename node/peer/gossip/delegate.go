@@ -54,7 +54,7 @@ func (d delegate) NotifyLeave(n *memberlist.Node) { d.note(n, false) }
 // NotifyUpdate implements memberlist.EventDelegate.
 func (d delegate) NotifyUpdate(n *memberlist.Node) { d.note(n, true) }
 
-var errOtherCluster = errors.New("belongs to another cluster of gateways")
+var errOtherCluster = errors.New("belongs to another installation")
 
 // NotifyAlive implements memberlist.AliveDelegate: an error keeps a gateway out.
 func (d delegate) NotifyAlive(n *memberlist.Node) error {

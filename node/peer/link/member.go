@@ -13,7 +13,7 @@ import (
 // The code is always CodeNoLeader, which every release understands as "nothing was done".
 func (s *server) admitMember(w http.ResponseWriter, r *http.Request, from Hello) bool {
 	if cluster := s.cluster(); cluster == "" || from.Cluster != cluster {
-		reply(w, http.StatusForbidden, Refuse(fsm.CodeNoLeader, "not a member of this cluster"))
+		reply(w, http.StatusForbidden, Refuse(fsm.CodeNoLeader, "not a member of this installation"))
 		return false
 	}
 	err := s.checkMember(r.Context(), from.Source)

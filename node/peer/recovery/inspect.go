@@ -50,7 +50,7 @@ func Inspect(dataDir string) (Report, error) {
 		return r, err
 	}
 	if id == "" || cluster == "" {
-		return r, fmt.Errorf("read %s: it holds no gateway that joined a cluster; look for data_dir in the configuration of the gateway", dataDir)
+		return r, fmt.Errorf("read %s: it holds no gateway that joined an installation; look for data_dir in the configuration of the gateway", dataDir)
 	}
 	r.Gateway, r.ClusterID = fsm.GatewayID(id), cluster
 	_, err = os.Stat(filepath.Join(dataDir, file))
