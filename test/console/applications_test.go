@@ -57,7 +57,7 @@ func TestMoveThatWaitsForApplication(t *testing.T) {
 	b.clicks("Show the plan")
 	b.sees("The move would wait")
 	b.clicks("Move 1 device")
-	b.sees("or go on with force")
+	b.sees("or resume with force")
 
 	b.clicks("Cancel")
 	b.sees("Cancel the move")

@@ -34,7 +34,7 @@ func TestRebalanceAndPlan(t *testing.T) {
 	b.sees("About 6 devices will reconnect")
 	b.looksAt(desktop, "rebalance")
 	b.clicks("Rebalance")
-	b.sees("running, 6 sessions closed") // these devices never reconnect
+	b.sees("running, 6 connections closed") // these devices never reconnect
 	b.clicks("Stop the rebalance")
 	b.clicks("Stop")
 	b.sees("cancelled")

@@ -60,7 +60,7 @@ func TestDailyWork(t *testing.T) {
 		b.inspects(w, "device")
 
 		b.open("/sessions?window=0s&count=messages")
-		b.sees("2 messages in 1 session", id)
+		b.sees("2 messages in 1 connection", id)
 		b.chooses("Count", "connects")
 		b.sees(" by ", id)
 		b.inspects(w, "connects")
@@ -81,7 +81,7 @@ func (b *browser) changesSelection(w window, id string) {
 	b.sees("2 selected")
 	b.inspects(w, "selection")
 	for _, step := range [][2]string{
-		{"Assign", "Assigned 2"}, {"Block", "\nblocked"}, {"Disconnect", "Closing 1 session"},
+		{"Assign", "Assigned 2"}, {"Block", "\nblocked"}, {"Disconnect", "Closing 1 connection"},
 		{"Unblock", "Unblocked 2"}, {"Remove", "No record matches"},
 	} {
 		b.clicks(step[0])

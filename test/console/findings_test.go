@@ -126,7 +126,7 @@ func TestDrainWithFindings(t *testing.T) {
 		b.open("/clusters/west")
 		b.clicks("Drain n1")
 		b.sees("2 devices will lose")
-		b.types("Sessions to end each second", "50")
+		b.types("Connections to end each second", "50")
 		b.seesNot("2 devices will lose") // they were for other values
 		b.clicks("Drain")
 		b.sees("2 devices will lose")
@@ -239,7 +239,7 @@ func TestHarmlessChange(t *testing.T) {
 		enter := func() {
 			rate++
 			b.clicks("Change the rate")
-			b.types("Sessions to end each second", fmt.Sprint(rate)+kb.Enter)
+			b.types("Connections to end each second", fmt.Sprint(rate)+kb.Enter)
 		}
 		expect := func(want int64) {
 			t.Helper()

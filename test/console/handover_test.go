@@ -25,7 +25,7 @@ func TestHandOverSwitch(t *testing.T) {
 		b.clicks("Change")
 		b.types("Weight", fmt.Sprint(i+2))
 		if step.toggle {
-			b.clicks("Keep TLS sessions when a gateway is upgraded")
+			b.clicks("Keep TLS connections when a gateway is upgraded")
 		}
 		b.inspects(desktop, "cluster-form")
 		b.clicks("Change")

@@ -41,19 +41,19 @@ func TestSettings(t *testing.T) {
 				t.Errorf("policy %+v, %v", p, err)
 			}
 			b.clicks("Change the rate")
-			b.types("Sessions to end each second", "many")
+			b.types("Connections to end each second", "many")
 			b.clicks("Change")
 			b.sees("Must be a whole number")
-			b.types("Sessions to end each second", fmt.Sprint(w.width))
+			b.types("Connections to end each second", fmt.Sprint(w.width))
 			b.clicks("Change")
 			b.sees("The rate is changed")
 			b.eventuallySees("the focus on the button that opened the dialog", func() (bool, string) {
 				name, err := chromedp.Run(b.ctx, chromedp.Evaluate[string](`document.activeElement.ariaLabel || ''`))
 				return name == "Change the rate", fmt.Sprint(name, err)
 			})
-			b.clicks("Stop ending sessions")
+			b.clicks("Stop ending connections")
 			b.sees("devices that were moved or blocked stay connected")
-			b.clicks("Resume ending sessions")
+			b.clicks("Resume ending connections")
 			b.seesNot("devices that were moved or blocked stay connected")
 			b.harmless()
 

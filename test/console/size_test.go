@@ -142,15 +142,15 @@ func TestTwoHundredClusters(t *testing.T) {
 
 func (b *browser) ranksSessions(w window) {
 	b.open("/sessions")
-	b.seesFirstRows("Sessions", "meter-103-2", "meter-103-3", "meter-104-1")
-	b.sees("B/s in 55 sessions")
+	b.seesFirstRows("Connections", "meter-103-2", "meter-103-3", "meter-104-1")
+	b.sees("B/s in 55 connections")
 	b.inspects(w, "sessions")
 	b.chooses("Traffic", "total")
-	b.seesFirstRows("Sessions", "meter-101-1", "meter-103-2")
+	b.seesFirstRows("Connections", "meter-101-1", "meter-103-2")
 	b.sees("10 MB")
 	b.chooses("Cluster", "site-104")
-	b.seesFirstRows("Sessions", "meter-104-1")
-	b.sees("in 4 sessions")
+	b.seesFirstRows("Connections", "meter-104-1")
+	b.sees("in 4 connections")
 }
 
 func (b *browser) readsCauses(w window) {

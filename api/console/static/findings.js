@@ -14,7 +14,7 @@ import { deviceLink, sentence, status } from './ui.js'
 export function showRelocations(relocations = []) {
   const describe = (/** @type {Relocation} */ r) => `${count(r.devices, 'device')} would go ` +
     (r.from === r.to ? `to another node of ${r.to}.` : `from ${r.from} to ${r.to}.`)
-  return relocations.length ? h('ul', { 'aria-label': 'What changes place' }, relocations.map(r => h('li', describe(r)))) : null
+  return relocations.length ? h('ul', { 'aria-label': 'Devices that change brokers' }, relocations.map(r => h('li', describe(r)))) : null
 }
 
 /**

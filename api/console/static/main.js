@@ -12,7 +12,7 @@ const pages = [
   { path: '/', file: 'overview', name: 'Overview' },
   { path: '/devices', file: 'devices', name: 'Devices' },
   { path: '/devices/:key', file: 'device' },
-  { path: '/sessions', file: 'sessions', name: 'Sessions' },
+  { path: '/sessions', file: 'sessions', name: 'Connections' },
   { path: '/refusals', file: 'refusals', name: 'Refusals' },
   { path: '/clusters', file: 'clusters', name: 'Clusters' },
   { path: '/clusters/:cluster', file: 'cluster' },

@@ -12,7 +12,7 @@ import { showTrace } from './trace.js'
 
 /** @type {{name: string, kind?: string, cell: (leg: import('./applications.js').Leg) => unknown}[]} */
 const columns = [
-  { name: 'Leg', cell: leg => h('a', { href: at`/clusters/${leg.name.split('/')[0]}` }, leg.name) },
+  { name: 'Broker', cell: leg => h('a', { href: at`/clusters/${leg.name.split('/')[0]}` }, leg.name) },
   {
     name: 'State',
     cell: leg => leg.problem ? status('bad', 'missing')
@@ -87,8 +87,9 @@ function showDetails(a) {
       ['Refused', c?.refused ? `${number(c.refused)}, the last one: ${c.last_refusal}` : null],
       ['Filters', showFilters(a)],
     ])),
-    (a.connection || a.persistent) && section('Legs',
-      h('p', { class: 'muted' }, 'A leg is the application’s connection to one cluster or node.'), table('Legs', columns, a.legs || [])),
+    (a.connection || a.persistent) && section('Broker connections',
+      h('p', { class: 'muted' }, 'The gateway connects to each of these brokers for the application.'),
+      table('Broker connections', columns, a.legs || [])),
   ]
 }
 

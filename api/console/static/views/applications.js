@@ -21,7 +21,7 @@ const columns = [
   { name: 'Client ID', cell: showLink },
   { name: 'User', cell: a => a.user ? h('span', { class: 'key' }, deviceName(a.user)) : '–' },
   { name: 'State', cell: showState },
-  { name: 'Legs', cell: showReach },
+  { name: 'Broker connections', cell: showReach },
   { name: 'Last hour', cell: a => showFailureCounts(a) || '–' },
   { name: 'Session', cell: a => a.persistent ? 'persistent' : 'clean' },
   { name: 'Gateway', cell: a => a.connection?.gateway || '–' },

@@ -19,7 +19,7 @@ export async function open(page, { cluster: name }) {
   const pageOf = node => at`/clusters/${name}/nodes/${node.name}`
   const adopt = button('Adopt clients', () => askAdoption(name, load), { role: 'admin' })
   page.element.append(head(name, { note: h('a', { href: at`/clusters` }, 'All clusters'), actions: [
-    button('Busiest sessions', () => go(at`/sessions?cluster=${name}`)),
+    button('Busiest connections', () => go(at`/sessions?cluster=${name}`)),
     button('Move devices', () => go(at`/moves/new` + '?from=' + encodeURIComponent(name)), { role: 'operate' }),
     button('Rebalance', () => go(at`/moves/new` + '?kind=rebalance&from=' + encodeURIComponent(name)), { role: 'operate' }),
     adopt,
@@ -74,7 +74,7 @@ export async function open(page, { cluster: name }) {
 
   function remove() {
     ask({
-      title: `Remove ${name}`, text: 'The brokers go on, but the gateways send them no more devices. A cluster that devices belong to cannot be removed: move them first.', action: 'Remove', kind: 'danger',
+      title: `Remove ${name}`, text: 'The brokers keep running, but the gateways send them no more devices. A cluster that devices belong to cannot be removed: move them first.', action: 'Remove', kind: 'danger',
       request: () => ({ method: 'DELETE', path: here }),
       submit() {
         notice(`${name} is removed`)

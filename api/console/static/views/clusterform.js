@@ -75,7 +75,7 @@ export function askCluster(old, others, done) {
         hint: 'Empty: none. A broker that takes identities from certificates gives every client the rights of this one' },
       { name: 'key', label: 'Its private key', at: 'body.tls.key', value: was.tls?.key, when: v => tls(v) && v.cert !== '',
         placeholder: 'file:/etc/turnout/gateway.key', required: true },
-      { name: 'hand_over', label: 'Keep TLS sessions when a gateway is upgraded', type: 'checkbox', when: tls,
+      { name: 'hand_over', label: 'Keep TLS connections when a gateway is upgraded', type: 'checkbox', when: tls,
         at: 'body.tls.hand_over', value: was.tls?.hand_over,
         hint: 'Applies to new connections. After the handshake they use Turnout’s TLS record layer instead of Go’s' },
       ...old ? numbers.map(n => ({ ...n, type: 'number', value: was[n.name] })) : [],

@@ -13,8 +13,8 @@ import { showTrace } from './trace.js'
 
 const closing = { name: 'close', label: 'If it is connected elsewhere now', type: 'select', at: 'body.close', options: [
   { value: 'next_connect', label: 'leave it there until it connects again' },
-  { value: 'disconnect', label: 'end its session; the broker publishes no will' },
-  { value: 'close', label: 'end its session; the broker publishes its will' },
+  { value: 'disconnect', label: 'end its connection; the broker publishes no will' },
+  { value: 'close', label: 'end its connection; the broker publishes its will' },
 ] }
 
 export async function open(page, { key }) {
@@ -117,11 +117,11 @@ export async function open(page, { key }) {
 
   function disconnect() {
     ask({
-      title: `Disconnect ${key}`, text: 'Its session ends. Most devices connect again at once.' + warnOfTenants(), action: 'Disconnect', kind: 'danger',
+      title: `Disconnect ${key}`, text: 'Its connection ends. Most devices connect again at once.' + warnOfTenants(), action: 'Disconnect', kind: 'danger',
       fields: [{ name: 'mode', label: 'The will of the device', type: 'select', at: 'query.mode', options: [{ value: 'disconnect', label: 'is not published' }, { value: 'close', label: 'is published by the broker' }] }],
       async submit(v) {
         const done = await call('DELETE', here + '/session', { query: { mode: v.mode } })
-        notice(done.closed ? 'Its session ends' : 'It was not connected any more', done.closed ? 'ok' : 'warn')
+        notice(done.closed ? 'Its connection ends' : 'It was not connected any more', done.closed ? 'ok' : 'warn')
         await load()
       },
     })

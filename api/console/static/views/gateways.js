@@ -59,7 +59,7 @@ export async function open(page) {
   function drain(gateway, warning) {
     ask({
       title: `Drain ${gateway.name}`, action: 'Drain', kind: 'danger',
-      text: ['It takes no new devices, ends its sessions little by little, and stops. Its devices connect again through the other gateways.',
+      text: ['It takes no new devices, ends its connections little by little, and stops. Its devices connect again through the other gateways.',
         warning ? h('p', { class: 'problem' }, status('bad', warning)) : null],
       async check() { // another gateway may have stopped since the page was drawn
         const counts = await page.get('/v1/sessions:count'), { items } = await page.get('/v1/gateways')
@@ -76,7 +76,7 @@ export async function open(page) {
 
   function remove(gateway) {
     ask({
-      title: `Remove ${gateway.name}`, text: 'It is no longer a member of the cluster. Do this when it is gone for good.', action: 'Remove', kind: 'danger',
+      title: `Remove ${gateway.name}`, text: 'It is no longer a member of the installation. Do this when it is gone for good.', action: 'Remove', kind: 'danger',
       async submit() {
         await call('DELETE', url`/v1/gateways/${gateway.id}`)
         notice(`${gateway.name} is removed`)

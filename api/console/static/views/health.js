@@ -38,7 +38,7 @@ export function makeHealthBox() {
       const total = items.length
       const folded = items.length > alwaysShown + 1 ? items.splice(alwaysShown) : []
       replace(worst, verdict === 'healthy' ? status('ok', 'Everything is healthy') : [
-        h('h2', `The fleet is ${verdict}: ${count(total, 'thing needs', 'things need')} attention`),
+        h('h2', `The installation is ${verdict}: ${count(total, 'thing needs', 'things need')} attention`),
         h('ul', items)])
       more.hidden = folded.length === 0
       replace(summary, `${number(folded.length)} more problems`)

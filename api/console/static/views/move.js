@@ -19,13 +19,13 @@ export async function open(page, { move: id }) {
   async function load() {
     const m = await page.get(here), p = m.progress
     const late = p.missing ? await page.get(here + '/missing') : { items: [] }
-    replace(state, status(...moveState(m)), h('span', m.reason?.replace(forceAdvice, 'go on with force') || (p.remaining_seconds ? `about ${span(p.remaining_seconds)} to go` : '')))
+    replace(state, status(...moveState(m)), h('span', m.reason?.replace(forceAdvice, 'resume with force') || (p.remaining_seconds ? `about ${span(p.remaining_seconds)} to go` : '')))
     replace(progress, bar(m))
     replace(numbers, facts([
       ['Chosen', number(p.total)], ['Moved', number(p.moved)], ['Connected', number(p.live)], ['Arrived', `${number(p.arrived)} of ${number(p.live)}`], ['Not arrived', number(p.missing)],
       ['Expected', p.pending ? `${number(p.pending)} have yet to connect to their new home` : null],
-      ['Diverted', p.diverted ? `${number(p.diverted)}, by a rule or an operator` : null],
-      ['Stayed', p.stayed ? `${number(p.stayed)}: held by a rule, changed, or their former home is gone` : null],
+      ['Sent elsewhere', p.diverted ? `${number(p.diverted)}, by a rule or an operator` : null],
+      ['Left alone', p.stayed ? `${number(p.stayed)}: held by a rule, changed, or their former home is gone` : null],
       ['Skipped', p.skipped ? `${number(p.skipped)}, because somebody changed them meanwhile` : null], ['Returned', p.reverted ? number(p.reverted) : null],
       ['Rate', `${number(m.rate || 100)} a second`], ['Only at', m.window && `${m.window} UTC`], ['Started', time(m.started)], ['Ended', m.ended && time(m.ended)], ['By', m.by],
     ]))

@@ -24,7 +24,7 @@ export async function open(page) {
       { name: 'pattern', label: 'Only devices like', placeholder: 'pump-*', hint: 'Empty: all. * stands for any text' },
       { name: 'percent', label: 'Only this share, in percent', type: 'number', hint: 'Empty: all', value: query.percent },
       { name: 'rate', label: 'Devices a second', type: 'number', value: 100 },
-      { name: 'close', label: 'Their sessions', type: 'select', options: [{ value: 'disconnect', label: 'end; no will is published' }, { value: 'close', label: 'end; the broker publishes the wills' }, { value: 'next_connect', label: 'stay until the devices connect again by themselves' }] },
+      { name: 'close', label: 'Their connections', type: 'select', options: [{ value: 'disconnect', label: 'end; no will is published' }, { value: 'close', label: 'end; the broker publishes the wills' }, { value: 'next_connect', label: 'stay until the devices connect again by themselves' }] },
       { name: 'first', label: 'First wave, in percent', type: 'number', at: 'body.waves', hint: 'Empty: all at once' },
       { name: 'wait', label: 'Then wait, in minutes', type: 'number', at: 'body.waves.wait_seconds', value: 10, when: v => v.first !== '' },
       { name: 'window', label: 'Time of day, in UTC', placeholder: '22:00-05:00', hint: 'Empty: at any time' },

@@ -7,7 +7,7 @@ import { button, section } from '../ui.js'
 const fields = [
   { name: 'name', label: 'Name', required: true, hint: 'Of the person or program, for the audit log' },
   { name: 'role', label: 'Role', type: 'select', options: ['read', 'operate', 'admin'] },
-  { name: 'clusters', label: 'Limit to clusters', required: true, hint: 'Names with commas, or * for the whole fleet' },
+  { name: 'clusters', label: 'Limit to clusters', required: true, hint: 'Names with commas, or * for everything' },
 ]
 
 /** @param {Uint8Array} bytes */
@@ -31,7 +31,7 @@ export function showTokens() {
   }
 
   const create = button('New token', () => ask({ title: 'New token', action: 'Create', fields, submit }), { role: 'admin' })
-  return create && section('Tokens', h('p', 'Give a person or program access to the fleet, or to the devices of some clusters.'), create, result)
+  return create && section('Tokens', h('p', 'Give a person or program access to the whole installation, or to the devices of some clusters.'), create, result)
 }
 
 /** @param {string} text names of clusters, or "*" */

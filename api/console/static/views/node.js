@@ -42,7 +42,7 @@ export async function open(page, { cluster, node: name }) {
     if (!node) return replace(details, h('p', status('off', `Cluster ${cluster} has no such node.`)))
     replace(details, facts([
       ['State', showNodeState(node, failures.items)], ['Connected', count(connected, 'device')],
-      ['Sessions stay', node.held], ['Address', node.address || 'not known yet'],
+      ['Connections stay', node.held], ['Address', node.address || 'not known yet'],
     ]), partial(counts))
     stop.update([list.items.map((/** @type {Node} */ n) => [n.name, n.state, n.draining]), connected > 0, counts.partial])
   }
@@ -109,10 +109,10 @@ export function drainButton(cluster, node, all, done) {
   return button('Drain', () => ask({
     title: `Drain ${node.name}`, action: 'Drain', kind: 'danger', early: true,
     text: ['It gets no new devices, and those that it has go to the other nodes.',
-      alone ? h('p', status('warn', 'No other node is up. Its sessions stay until there is one.')) : null,
+      alone ? h('p', status('warn', 'No other node is up. Its connections stay until there is one.')) : null,
       node.stop_warning ? h('p', status('warn', sentence(node.stop_warning))) : null],
-    fields: [{ name: 'mode', label: 'Sessions on it', type: 'select', options: closing, at: 'body.close.mode' },
-      { name: 'per_second', label: 'Sessions to end each second', type: 'number', at: 'body.close.per_second',
+    fields: [{ name: 'mode', label: 'Connections on it', type: 'select', options: closing, at: 'body.close.mode' },
+      { name: 'per_second', label: 'Connections to end each second', type: 'number', at: 'body.close.per_second',
         when: (/** @type {{mode: string}} */ v) => v.mode !== 'next_connect',
         hint: 'Empty: as many as the settings of the gateways allow' }],
     request: v => patch({

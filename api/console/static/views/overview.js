@@ -100,7 +100,7 @@ function showFigures({ items, step_seconds: step }, connected, recorded) {
   const messages = toRates(sumLines(items.filter(s => s.name === 'messages')), step).at(-1)
   return [
     figure('Connected', number(connected), connected === 1 ? 'device' : 'devices', `${number(recorded)} recorded`),
-    figure('Messages', number(messages), 'per second', h('a', { href: at`/sessions` }, 'Busiest sessions')),
+    figure('Messages', number(messages), 'per second', h('a', { href: at`/sessions` }, 'Busiest connections')),
     figure('Accepted', number(accepted), accepted === 1 ? 'connect' : 'connects', 'in the last minute'),
     figure('Refused', number(refused), refused === 1 ? 'connect' : 'connects', 'in the last minute'),
     figure('Accepted within', median ? span(median) : '–', '', 'median'),

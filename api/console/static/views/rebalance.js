@@ -25,10 +25,10 @@ export function watchBalance(page) {
   async function load() {
     const balance = await page.get('/v1/rebalance'), last = balance.rebalance, running = last?.state === 'running'
     replace(content, facts([
-      ['Above the shares', balance.partial ? 'not known' : count(balance.excess, 'session')],
+      ['Above the shares', balance.partial ? 'not known' : count(balance.excess, 'connection')],
       ['Zones', balance.zones_uneven ? 'differ; a rebalance stays within each zone, unless the settings allow more' : null],
       ['Has to wait', balance.waiting],
-      ['Rebalance', last && status(kinds[last.state], `${last.state}, ${count(last.closed, 'session')} closed`)],
+      ['Rebalance', last && status(kinds[last.state], `${last.state}, ${count(last.closed, 'connection')} closed`)],
       ['Started', last && [time(last.started), last.automatic ? ', automatically' : '']],
       ['Reason', last?.reason && sentence(last.reason)],
     ]), running ? button('Stop', stop, { role: 'operate', label: 'Stop the rebalance' }) : null,
@@ -44,7 +44,7 @@ export function watchBalance(page) {
       title: 'Rebalance the gateways', action: 'Rebalance',
       text: [`About ${count(balance.excess, 'device')} will reconnect once, in ${span(balance.seconds)} or more.`, table('Shares', [
         { name: 'Gateway', cell: (/** @type {Share} */ g) => g.name },
-        { name: 'Sessions', kind: 'number', cell: (/** @type {Share} */ g) => number(g.sessions) },
+        { name: 'Connections', kind: 'number', cell: (/** @type {Share} */ g) => number(g.sessions) },
         { name: 'Share', kind: 'number', cell: (/** @type {Share} */ g) => number(g.share) },
       ], balance.gateways)],
       submit: () => call('POST', '/v1/rebalance').then(load),

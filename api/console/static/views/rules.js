@@ -44,7 +44,7 @@ export async function open(page) {
     const rule = rules.find(r => r.name === name)
     if (to < 0 || to >= rules.length || rules[to] === rule) return
     await act({
-      title: `Move ${name} to place ${to + 1}`, action: 'Move', examine: assessRule,
+      title: `Move ${name} to position ${to + 1}`, action: 'Move', examine: assessRule,
       request: () => ({ method: 'PUT', path: url`/v1/rules/${name}`, query: { position: to + 1 }, body: rule, version: rule.version }),
       async submit() {
         await load()

@@ -35,7 +35,7 @@ export class Selection {
       h('b', `${number(this.keys.size)} selected`),
       can('operate') && [ // a token that is limited to clusters may not import
         button('Assign', () => this.askWrite('Assign', 'They belong to this cluster from their next connect on.', {}, [cluster])),
-        button('Block', () => this.askWrite('Block', 'The gateways refuse their next connect. To end their sessions, disconnect them afterwards.', { blocked: true })),
+        button('Block', () => this.askWrite('Block', 'The gateways refuse their next connect. To end their connections, disconnect them afterwards.', { blocked: true })),
         button('Unblock', () => this.askWrite('Unblock', 'They may connect again.', { blocked: false })),
         button('Remove', () => this.askWrite('Remove', 'Their assignments, pins and blocks are forgotten.', null)),
       ],
@@ -81,7 +81,7 @@ export class Selection {
     const left = new Set(this.keys)
     let closed = 0, partial = false
     ask({
-      ...this.describe('Disconnect', 'Their sessions end. Most devices connect again at once.'),
+      ...this.describe('Disconnect', 'Their connections end. Most devices connect again at once.'),
       fields: [{ name: 'mode', label: 'Their wills', type: 'select', options: [
         { value: 'disconnect', label: 'are not published' }, { value: 'close', label: 'are published by the broker' }] }],
       describe: () => `Not disconnected yet: ${count(left.size, 'device')}.`,
@@ -94,7 +94,7 @@ export class Selection {
           partial = partial || done.partial || done.more
           left.delete(key)
         }
-        notice(`Closing ${count(closed, 'session')}`)
+        notice(`Closing ${count(closed, 'connection')}`)
         if (partial || left.size) notice('Some of the devices may still be connected', 'warn')
         this.options.changed()
       },

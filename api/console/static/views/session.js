@@ -13,7 +13,7 @@ import { facts } from '../ui.js'
 
 /** @param {Session} s */
 export function showSession(s) {
-  const d = s.details, absent = h('span', { class: 'muted' }, d ? 'none' : 'unknown: an older release served the session')
+  const d = s.details, absent = h('span', { class: 'muted' }, d ? 'none' : 'unknown: an older release served the connection')
   return facts([
     ['Node', `${nodeName(s.node)} of ${s.cluster}`], ['Gateway', s.gateway_name || s.gateway], ['Since', time(s.since)],
     ['Remote', `${s.remote}, listener ${s.listener}`], ['MQTT', s.protocol],
@@ -31,5 +31,5 @@ function showSubscriptions(noted) {
   const lines = noted?.items.map(s => h('div', h('code', deviceName(s.filter)), ` QoS\u00a0${s.qos}`)) || []
   if (noted?.complete) return lines.length ? lines : 'none'
   return [lines, h('p', { class: 'muted' }, lines.length ? 'There may be more.' : 'Unknown.',
-    ' Gateways note those of persistent sessions that they saw begin.')]
+    ' Gateways record those of persistent sessions that they saw begin.')]
 }

@@ -61,12 +61,12 @@ export async function open(page) {
   })
   const paused = h('input', { type: 'checkbox', id: 'paused' }), summary = h('div', { class: 'browse' })
   const [sessions, connects] = [columns, connectColumns].map(shown => browseTable(page, {
-    label: 'Sessions', columns: shown, order: 'Busiest first', hint: `Among the ${limit} busiest`,
-    empty: shown === columns ? 'No session had traffic in this time.' : 'No device connected in this time.',
+    label: 'Connections', columns: shown, order: 'Busiest first', hint: `Among the ${limit} busiest`,
+    empty: shown === columns ? 'No connection had traffic in this time.' : 'No device connected in this time.',
     searchText: s => [s.key, s.client_id, s.cluster, nodeName(s.node), s.gateway_name, s.remote],
   }))
   let list = sessions
-  page.element.append(head('Sessions', { note: 'The busiest devices. In is from the device, and out is to it. Count connects to find devices that send and leave.',
+  page.element.append(head('Connections', { note: 'The busiest devices. In is from the device, and out is to it. Count connects to find devices that send and leave.',
     actions: [h('div', { class: 'field check' }, paused, h('label', { for: 'paused' }, 'Pause'))] }),
   watchOffenders(page),
   h('div', { class: 'filters' }, fields.map(([label, select]) => labelField(label, select, 'half'))),
@@ -101,7 +101,7 @@ export async function open(page) {
     const sum = query.count ? count(ranking.traffic, query.count.slice(0, -1)) + unit : format(ranking.traffic)
     replace(summary, warnIncomplete(ranking, Object.fromEntries(gatewayNames)),
       h('p', h('b', sum),
-        list === connects ? ` by ${count(ranking.sessions, 'device')}` : ` in ${count(ranking.sessions, 'session')}`,
+        list === connects ? ` by ${count(ranking.sessions, 'device')}` : ` in ${count(ranking.sessions, 'connection')}`,
         unit && `, measured for ${number(ranking.window_seconds)} seconds`))
     list.update(ranking.items.map(s => ({ ...s, format, percent: 100 * s.traffic / ranking.traffic })))
   })
@@ -115,5 +115,5 @@ export async function open(page) {
 function warnIncomplete({ missing = [], outdated = [] }, names) {
   const silent = missing.filter(id => !outdated.includes(id)), old = outdated.map(id => names[id] || id).join(', ')
   return [partial({ partial: silent.length > 0, missing: silent }, names), old && h('p', { class: 'partial' },
-    status('warn', `The ranking is incomplete. Upgrade ${old} to include the sessions there.`))]
+    status('warn', `The ranking is incomplete. Upgrade ${old} to include the connections there.`))]
 }

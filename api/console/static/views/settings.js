@@ -9,7 +9,7 @@ import { showTokens } from './newtoken.js'
 import { showRebalanceSettings } from './rebalance.js'
 
 const fallbacks = [{ value: 'refuse', label: 'are refused' }, { value: 'cluster', label: 'go to one cluster' }, { value: 'weighted', label: 'are spread by the weights of the clusters' },
-  { value: 'least_loaded', label: 'go to the cluster with the fewest sessions for its weight' }]
+  { value: 'least_loaded', label: 'go to the cluster with the fewest connections for its weight' }]
 const policies = [...fallbacks, { value: 'ask', label: 'go where your registry says' }]
 const otherTopics = [...fallbacks.slice(0, 2), { value: 'all', label: 'go to all clusters' }]
 const later = { value: 'later', label: 'are refused for now and try again' }
@@ -18,7 +18,7 @@ export async function open(page) {
   const unknown = h('div'), closing = h('div'), expiry = h('div'), identity = h('div'), topics = h('div'), rebalance = h('div')
   const save = button('Save a backup', backup, { role: 'admin' })
   page.element.append(head('Settings', { note: 'They are the same on all gateways.' }), h('div', { class: 'columns' },
-    section('Devices without a record', unknown), section('Ending sessions', closing), section('Devices that are gone', expiry), section('Device key', identity),
+    section('Devices without a record', unknown), section('Ending connections', closing), section('Devices that are gone', expiry), section('Device key', identity),
     section('Messages of applications', topics), section('Rebalancing gateways', rebalance), showTokens(),
     save && section('Backup', h('p', 'Devices, clusters, rules and settings in one file. Keep it like a password. ', h('code', 'turnout snapshot restore'), ' takes it back.'), save)))
 
@@ -32,8 +32,8 @@ export async function open(page) {
     replace(closing, c.stopped ? h('p', status('warn', 'Stopped: devices that were moved or blocked stay connected')) : null,
       facts([['At most', `${number(c.per_second)} a second, after a move, a block or a drain`]]),
       h('div', { class: 'actions' }, button('Change', () => changeRate(c, settings.version), { role: 'admin', label: 'Change the rate' }),
-        button(c.stopped ? 'Resume' : 'Stop', () => stop(!c.stopped), { role: 'admin', label: c.stopped ? 'Resume ending sessions' : 'Stop ending sessions' })))
-    replace(expiry, facts([['Forgotten', e.never ? 'never' : `after ${count(e.days, 'day')} without a session, unless an operator assigned, pinned or blocked them`], ['At most', e.never ? null : `${number(e.per_day)} a day`]]),
+        button(c.stopped ? 'Resume' : 'Stop', () => stop(!c.stopped), { role: 'admin', label: c.stopped ? 'Resume ending connections' : 'Stop ending connections' })))
+    replace(expiry, facts([['Forgotten', e.never ? 'never' : `after ${count(e.days, 'day')} without a connection, unless an operator assigned, pinned or blocked them`], ['At most', e.never ? null : `${number(e.per_day)} a day`]]),
       button('Change', () => changeExpiry(e, settings.version), { role: 'admin', label: 'Change the expiry' }))
     const { device_topics: templates, other_topics: other } = settings.topics
     replace(topics, facts([
@@ -81,17 +81,17 @@ export async function open(page) {
 
   function changeRate(old, version) {
     ask({
-      title: 'Ending sessions', text: 'Devices connect again at once, so this is also how many come back in a second.', action: 'Change',
-      fields: [{ name: 'per_second', label: 'Sessions to end each second', type: 'number', value: old.per_second, at: 'body.closing.per_second', required: true }],
+      title: 'Ending connections', text: 'Devices connect again at once, so this is also how many come back in a second.', action: 'Change',
+      fields: [{ name: 'per_second', label: 'Connections to end each second', type: 'number', value: old.per_second, at: 'body.closing.per_second', required: true }],
       request: v => patch({ closing: v }, version),
       submit: () => finish('The rate is changed'),
     })
   }
 
   const stop = stopped => act({
-    title: stopped ? 'Stop ending sessions' : 'Resume ending sessions', action: stopped ? 'Stop' : 'Resume',
+    title: stopped ? 'Stop ending connections' : 'Resume ending connections', action: stopped ? 'Stop' : 'Resume',
     request: () => patch({ closing: { stopped } }),
-    submit: () => finish(stopped ? 'No session is ended' : 'Sessions are ended again'),
+    submit: () => finish(stopped ? 'No connection is ended' : 'Connections are ended again'),
   })
 
   function changeExpiry(old, version) {
@@ -100,7 +100,7 @@ export async function open(page) {
       title: 'Devices that are gone', action: 'Change',
       fields: [
         { name: 'never', label: 'Never forget a device', type: 'checkbox', value: old.never, at: 'body.expiry.never' },
-        { name: 'days', label: 'Days without a session', type: 'number', value: old.days, at: 'body.expiry.days', required: true, when: ends },
+        { name: 'days', label: 'Days without a connection', type: 'number', value: old.days, at: 'body.expiry.days', required: true, when: ends },
         { name: 'per_day', label: 'Devices to forget in a day, at most', type: 'number', value: old.per_day, at: 'body.expiry.per_day', required: true, when: ends },
       ],
       request: v => patch({ expiry: v }, version),
