@@ -31,6 +31,12 @@ func TestDocsIndexListsEveryPage(t *testing.T) {
 		parts[strings.ToLower(strings.ReplaceAll(title, " ", "-"))] = text
 	}
 	for _, page := range manualPages(t) {
+		if strings.HasPrefix(page, developmentPages) {
+			if !strings.Contains(read(t, "CONTRIBUTING.md"), "]("+page+")") {
+				t.Errorf("CONTRIBUTING.md does not list %s", page)
+			}
+			continue
+		}
 		page = strings.TrimPrefix(page, "docs/")
 		folder := path.Dir(page)
 		if page == "alerts.md" || page == "metrics.md" { // released alert rules and dashboards name these paths
@@ -63,7 +69,7 @@ func TestDocsStandAlone(t *testing.T) {
 func TestDocsGiveFiguresOnce(t *testing.T) {
 	figure := regexp.MustCompile(`\d+\.\d+ (µs|KB)|\d+[ ,]\d(\d[1-9]|[1-9]\d)/s`)
 	first := map[string]string{}
-	for _, page := range manualPages(t) {
+	for _, page := range append(manualPages(t), "README.md") {
 		for _, found := range figure.FindAllString(read(t, page), -1) {
 			if other, seen := first[found]; seen && other != page {
 				t.Errorf("%s and %s both give %s: link to the measurement instead", other, page, found)
