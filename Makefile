@@ -59,6 +59,10 @@ manual: ## write the man pages and shell completions into build/manual
 	rm -rf build/manual
 	SOURCE_DATE_EPOCH=$(EPOCH) $(GO) run -tags manual ./cmd/turnout build/manual
 
+.PHONY: reference
+reference: ## generate the manual's reference pages from the code and the alert rules
+	$(GO) test ./cmd/turnout -run '^TestReference$$' -update
+
 # It compiles nothing, so that root needs neither Go nor a cache of its own.
 install: ## install what `make build manual` made below PREFIX; DESTDIR is put before it, for packages
 	@test -x $(BINARY) && test -d build/manual || { echo "nothing to install yet: run make build manual"; exit 1; }
@@ -174,26 +178,26 @@ bench: ## every benchmark; BENCH=regexp chooses
 	$(call in-modules,$(MODULES),$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...)
 
 .PHONY: bench-shared
-bench-shared: ## shared topics beside Mosquitto's bridges, about two minutes (docs/reference/benchmarks.md)
+bench-shared: ## shared topics beside Mosquitto's bridges, about two minutes (docs/development/benchmarks.md)
 	$(STATIC) -o bin/ ./cmd/turnout
 	$(GO) test -tags integration -run '^$$' -bench Shared -benchtime 1x ./test/applications
 
 .PHONY: one-broker one-broker-long
 JUDGE = $(GO) test $(APART) -tags integration -count=1 -timeout 0 -v -run '^TestOneBroker$$' ./test/onebroker
 
-one-broker: build ## seeded histories at one Mosquitto and through three gateways: JUDGEFLAGS="-seeds 1-200" (docs/reference/one-broker.md)
+one-broker: build ## seeded histories at one Mosquitto and through three gateways: JUDGEFLAGS="-seeds 1-200" (docs/development/one-broker.md)
 	$(JUDGE) $(JUDGEFLAGS)
 
 one-broker-long: build ## the same with new seeds for hours, JUDGETIME=2h; failing histories are shrunk into build/one-broker
 	$(JUDGE) -seeds $$(date +%s) -duration $(JUDGETIME) -shrink 60 -keep '$(CURDIR)/build/one-broker' $(JUDGEFLAGS)
 
-compare: build ## the table of docs/reference/benchmarks.md, beside HAProxy: about 50 minutes; COMPARE=quick about 7
+compare: build ## the table of docs/development/benchmarks.md, beside HAProxy: about 50 minutes; COMPARE=quick about 7
 	$(GO) run $(APART) ./test/compare -quick=$(if $(filter quick,$(COMPARE)),true,false) $(COMPAREFLAGS)
 
 .PHONY: scale scale-real scale-simulated scale-programs
 SCALE = test/apart build/scale
 
-scale: ## 180,000 real and 3 million simulated sessions, about 11 minutes and 12 GB (docs/reference/scale.md)
+scale: ## 180,000 real and 3 million simulated sessions, about 11 minutes and 12 GB (docs/development/benchmarks.md)
 	$(MAKE) --no-print-directory --keep-going --jobs 1 scale-real scale-simulated
 
 scale-programs:
@@ -239,7 +243,7 @@ chaos chaos-long: IMAGE_TEST = turnout-test:chaos
 CHAOSTEST = $(GO) test -tags chaos -count=1 -timeout 0 -v
 CHAOSIMAGES = -image $(IMAGE) -image-test $(IMAGE_TEST)
 
-chaos: image image-test ## docker containers under a seeded schedule of faults, 3 minutes: CHAOSFLAGS="-seed 7 -seeds 10" (docs/reference/chaos.md)
+chaos: image image-test ## docker containers under a seeded schedule of faults, 3 minutes: CHAOSFLAGS="-seed 7 -seeds 10" (docs/development/chaos.md)
 	$(CHAOSTEST) -run '^TestChaos$$' ./test/chaos $(CHAOSIMAGES) $(CHAOSFLAGS)
 
 chaos-long: image image-test ## the same for hours, CHAOSTIME=2h, and with builds that are broken on purpose, each of which has to be noticed

@@ -9,23 +9,34 @@ import (
 
 // Config is the part of the configuration file below "api".
 type Config struct {
-	// Address is host:port to listen on; port 0 takes a free one.
-	Address string    `yaml:"address"`
-	TLS     TLSConfig `yaml:"tls"`
-	// TokensFile holds the bearer tokens, hashed: a list of {name, role, sha256, clusters}.
+	// The `host:port` to listen on. Port 0 takes a free one.
+	Address string `yaml:"address"`
+	// Turns on HTTPS.
+	TLS TLSConfig `yaml:"tls"`
+	// File with the hashes of [bearer tokens](docs/tasks/access.md): a YAML list of entries such as
+	// `{name: ops, role: admin, sha256: 5e88...}`, optionally with `clusters`. `turnout token new` creates them.
 	TokensFile string `yaml:"tokens_file"`
-	// SignOnFile describes single sign-on for the console. It holds secrets.
+	// Settings of [single sign-on](docs/tasks/access.md); needs `api.tokens_file`. The file holds secrets.
+	//
+	// The file reloads automatically, and load balancers need no stickiness. Besides the keys in [single
+	// sign-on](docs/tasks/access.md), it has five optional ones. `scopes` (default `[profile, email]`) are requested
+	// besides `openid`; some providers need `groups` too. `name_claim` (`email`) names the person in the list of
+	// changes, so choose a claim that people cannot edit. `groups_claim` (`groups`) is the top-level claim of the ID
+	// token that lists the groups. `session_lifetime` (`8h`) is `1m` to `24h`. `ca_file` (the system's CAs) has the CA
+	// of the provider's certificate.
 	SignOnFile string `yaml:"sign_on_file"`
-	// Insecure allows an address that is not loopback without TLS or without tokens.
+	// Allow an address that is not loopback without TLS or without tokens.
 	Insecure bool `yaml:"insecure"`
-	// MetricsPublic serves /metrics without a token.
+	// Serve `/metrics` without a token.
 	MetricsPublic bool `yaml:"metrics_public"`
 }
 
 // TLSConfig names the files of the server's certificate, PEM. Both are empty or both are set.
 type TLSConfig struct {
+	// The certificate and its chain, in PEM.
 	CertFile string `yaml:"cert_file"`
-	KeyFile  string `yaml:"key_file"`
+	// The private key in PEM, without a passphrase.
+	KeyFile string `yaml:"key_file"`
 }
 
 func (t TLSConfig) enabled() bool { return t.CertFile != "" }

@@ -11,6 +11,14 @@ import (
 	"github.com/turnout-mqtt/turnout/fsm"
 )
 
+// The kinds of findings about a change of one device.
+const (
+	// A warning that a change of one device should end its connection, but closing is stopped.
+	kindClosingStopped = "closing_stopped"
+	// A warning that several tenants use the key that is to be blocked.
+	kindTenantsBlocked = "tenants_blocked"
+)
+
 // DevicePath is the part of a path that names a device.
 type DevicePath struct {
 	Key string `path:"key" doc:"Device key, percent-encoded byte for byte"`
@@ -192,11 +200,11 @@ func (a *API) changeDevice(ctx context.Context, path *DevicePath, cond *CreatePa
 		return nil, err
 	}
 	if order != nil && order.Mode != "next_connect" && a.tables.Topology().Settings.Closing.Stopped {
-		addDeviceWarning(&out.Body, "closing_stopped", "the device keeps any session, because closing is stopped on all gateways",
+		addDeviceWarning(&out.Body, kindClosingStopped, "the device keeps any session, because closing is stopped on all gateways",
 			`an admin ends that with "turnout settings set --resume-closing"`)
 	}
 	if change.Blocked != nil && *change.Blocked && old.Others.Shared() {
-		addDeviceWarning(&out.Body, "tenants_blocked", "several tenants use this key, and the block refuses them all",
+		addDeviceWarning(&out.Body, kindTenantsBlocked, "several tenants use this key, and the block refuses them all",
 			"to lock out only one, revoke its login at its broker")
 	}
 	return out, nil

@@ -20,14 +20,15 @@ type Metrics struct {
 func NewMetrics(r prometheus.Registerer) *Metrics {
 	m := &Metrics{
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "turnout_api_requests_total", Help: "Requests to the admin API by route pattern, method and HTTP status.",
+			Name: "turnout_api_requests_total",
+			Help: "Requests to the admin API by route pattern, method and HTTP status.",
 		}, []string{"route", "method", "code"}),
 		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "turnout_api_request_duration_seconds", Help: "Time from receiving the header of a request to the end of the answer.",
 			Buckets: []float64{.001, .005, .025, .1, .5, 1, 5, 15, 60},
 		}, []string{"route", "method"}),
 		panics: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "turnout_api_panics_total", Help: "Requests that failed because of a panic.",
+			Name: "turnout_api_panics_total", Help: "Requests whose handler panicked.",
 		}),
 	}
 	if r != nil {
@@ -44,7 +45,7 @@ type certificateEnds struct {
 
 func newCertificateEnds(c *certificate) *certificateEnds {
 	return &certificateEnds{certificate: c, desc: prometheus.NewDesc("turnout_api_certificate_expiry_timestamp_seconds",
-		"When the certificate of the admin API ends, as it was last read; absent without TLS.", nil, nil)}
+		"Expiry of the admin API's certificate; absent without TLS.", nil, nil)}
 }
 
 // Describe implements prometheus.Collector.

@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"context"
+	_ "embed"
 	"encoding/json"
 	"errors"
 	"io"
@@ -25,6 +26,11 @@ const (
 	maxCommandBody = 2 << 20
 )
 
+// overview says in Markdown what holds for all operations.
+//
+//go:embed overview.txt
+var overview string
+
 // newHuma makes the huma API on a.mux. No documentation pages, no schema links: the document is served by openapi.go.
 func newHuma(a *API) huma.API {
 	format := huma.Format{
@@ -40,7 +46,7 @@ func newHuma(a *API) huma.API {
 			OpenAPI: "3.1.0",
 			Info: &huma.Info{
 				Title: "Turnout admin API", Version: "1",
-				Description: "Broker clusters, devices and gateways of a Turnout cluster. Device keys and node names in paths are percent-encoded, byte for byte.",
+				Description: overview,
 			},
 			Components: &huma.Components{
 				Schemas:         huma.NewMapRegistry("#/components/schemas/", huma.DefaultSchemaNamer),

@@ -17,7 +17,7 @@ type identityAlarm struct {
 func newIdentityAlarm(r prometheus.Registerer) (*identityAlarm, error) {
 	a := &identityAlarm{gauge: prometheus.NewGauge(prometheus.GaugeOpts{
 		Namespace: "turnout", Name: "identity_differs",
-		Help: "1 while bootstrap.identity in the configuration of this gateway differs from the replicated identity template.",
+		Help: "1 if bootstrap.identity of this gateway differs from the replicated identity template.",
 	})}
 	return a, r.Register(a.gauge)
 }

@@ -26,25 +26,63 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/route"
 )
 
-// Config is the whole configuration of a gateway: one YAML file, each part's own section in it.
+// Config is the whole configuration of a gateway: one YAML file, each part's own section in it. The comments of
+// the fields, here and in the sections, are written for operators: `make reference` puts them into the manual.
 type Config struct {
-	Name         string `yaml:"name"`     // for people; the host name when empty
-	Zone         string `yaml:"zone"`     // where it stands, for people and for spreading voters
-	DataDir      string `yaml:"data_dir"` // must exist or be creatable; holds the log, snapshots and the gateway's id
+	// Name of this gateway, up to 255 bytes. Its identity is a random id in `data_dir`. With `peer.tls` the name must
+	// be a DNS label and appear in the certificate. If unset, it is the host name.
+	Name string `yaml:"name"`
+	// Location of this gateway. [Votes are spread](docs/tasks/gateways.md) over the zones.
+	Zone string `yaml:"zone"`
+	// Raft log, snapshots and identity. Created with mode 0700. Must be a local disk, not NFS, and is used by one
+	// process at a time.
+	DataDir      string `yaml:"data_dir"`
 	proxy.Config `yaml:",inline"`
-	API          api.Config      `yaml:"api"`
-	Peer         peer.Config     `yaml:"peer"`
-	Upstream     driver.Config   `yaml:"upstream"`
-	Bootstrap    BootstrapConfig `yaml:"bootstrap"`
-	Share        []string        `yaml:"share,omitempty"` // topic filters that all brokers share
-	Shutdown     ShutdownConfig  `yaml:"shutdown"`
-	Upgrade      upgrade.Config  `yaml:"upgrade"`
-	Backup       BackupConfig    `yaml:"backup"`
-	Webhook      webhook.Config  `yaml:"webhook"`
-	Registry     registry.Config `yaml:"registry"`
-	Log          LogConfig       `yaml:"log"`
+	// The admin API and the console. On an address that is not loopback, a gateway does not start without TLS and
+	// tokens unless `insecure` is set. It says which line is missing.
+	API api.Config `yaml:"api"`
+	// The connections between gateways. `turnout gateway init-tls` creates their [certificates and
+	// keys](docs/tasks/security.md).
+	Peer peer.Config `yaml:"peer"`
+	// What a gateway may reach on the side of the brokers.
+	Upstream driver.Config `yaml:"upstream"`
+	// First values of replicated settings. They are written once, when the installation is founded. Change them later
+	// with `turnout settings` and `turnout policy`.
+	Bootstrap BootstrapConfig `yaml:"bootstrap"`
+	// Topic filters whose messages reach all brokers, as with `turnout topic share FILTER`; the flag is `--share`. A
+	// start applies [only what changed](docs/tasks/shared-topics.md).
+	Share []string `yaml:"share,omitempty"`
+	// SIGTERM, SIGINT and `turnout gateway drain` stop a gateway in this order: it is no longer ready, waits for
+	// `delay`, closes the listeners, ends its connections at `close_rate`, closes everything else, and exits with
+	// status 0. This takes about two seconds more than `delay` and the connections need. A second signal ends the
+	// process at once.
+	//
+	// With the environment variable `GATEWAY_QUORUM_WAIT`, such as `10m`, a voter delays its stop for at most that long
+	// while another voter is down or stopping and the quorum depends on this one. It is not ready meanwhile, but keeps
+	// its connections. It does not wait if the quorum is lost anyway, as when all gateways stop, or with fewer than
+	// three voters. Add the wait to the service manager's limit. The default is `0s`; the Helm chart sets it.
+	Shutdown ShutdownConfig `yaml:"shutdown"`
+	// An [upgrade](docs/tasks/upgrades.md) applies every changed key except `data_dir`. It runs with the old process's
+	// values of this section.
+	Upgrade upgrade.Config `yaml:"upgrade"`
+	// Scheduled [backups](docs/tasks/backup.md). The leader writes them, so use the same section on every gateway and,
+	// if possible, one shared directory.
+	Backup BackupConfig `yaml:"backup"`
+	// Reports which [devices go online and offline](docs/tasks/webhook.md). Use the same section on every gateway.
+	Webhook webhook.Config `yaml:"webhook"`
+	// How the policy `ask` reaches your [registry](docs/tasks/registry.md). Use the same section on every gateway.
+	Registry registry.Config `yaml:"registry"`
+	// What the gateway logs to standard error.
+	Log LogConfig `yaml:"log"`
 
-	// MemoryBudgetBytes bounds the memory that clients can make the gateway hold. 0: half of the memory limit.
+	// [Memory that clients can make the gateway hold](docs/reference/sizing.md), at least 16 MiB; 0 means half of the
+	// memory limit.
+	//
+	// The default is half of the smaller of the cgroup's limit and `GOMEMLIMIT`, read at the start. With a limit of 512
+	// MiB, the pool `connects` has 32 MiB, `applications` 48, `messages` 80 and `uploads` 96. Without a limit the
+	// machine's memory counts, but `connects` has at most 32 MiB, and `messages` at most 192 MiB or three times
+	// `max_packet_bytes`. The gateway lowers a `max_packet_bytes` above 40 % of `messages`, and logs a warning. Silent
+	// connections are outside the budget, and so are up to 64 MB of garbage in a storm of connects.
 	MemoryBudgetBytes int `yaml:"memory_budget_bytes"`
 
 	origins   []origin // filled by Load
@@ -53,29 +91,88 @@ type Config struct {
 
 // ShutdownConfig says how a gateway stops, by signal or by a drain.
 type ShutdownConfig struct {
-	Delay     time.Duration `yaml:"delay"`      // between not being ready and closing the listeners, for load balancers to notice
-	CloseRate int           `yaml:"close_rate"` // sessions a second
-	Timeout   time.Duration `yaml:"timeout"`    // of all of it; what is left then is cut
-	// ServerReference names the servers that MQTT 5 devices are told to use instead, in the form of MQTT 5.0 §4.11. Empty: they are not told which.
+	// How long to keep accepting devices while `/readyz` already answers 503, so that load balancers notice; up to
+	// `5m`.
+	Delay time.Duration `yaml:"delay"`
+	// Connections to end per second, 1 to 100000. If they would not fit into `timeout`, the gateway spreads them evenly
+	// over that time and logs a warning.
+	CloseRate int `yaml:"close_rate"`
+	// Limit for everything, `delay` included, `1s` to `24h`. Its last fifth, at most 5 s, is reserved for leaving the
+	// installation; connections that remain then are cut.
+	//
+	// N connections need N / `close_rate` seconds plus `delay`. Set `timeout` to a quarter more than that, and the
+	// service manager's limit (systemd `TimeoutStopSec`, Kubernetes `terminationGracePeriodSeconds`) to `timeout` plus
+	// 5 s.
+	Timeout time.Duration `yaml:"timeout"`
+	// Where to send MQTT 5 devices: `host` or `host:port`, several separated by spaces, such as
+	// `"gw-2.example.com:8883 gw-3.example.com:8883"`. They get it as Server Reference with reason code 0x9C, "use
+	// another server", if they accept a packet of that size. Many clients ignore it. Omit it if devices return through
+	// a load balancer.
 	ServerReference string `yaml:"server_reference"`
 }
 
 // BootstrapConfig seeds the replicated settings once, when the cluster of gateways is founded.
 type BootstrapConfig struct {
-	Identity string       `yaml:"identity"` // identity template
-	Unknown  PolicyConfig `yaml:"unknown"`
+	// The identity template builds the device key from the CONNECT packet and the device's certificate, for example
+	// `{username}/{client_id}`.
+	//
+	// | placeholder | value |
+	// |---|---|
+	// | `{client_id}`, `{username}` | as the device sends them |
+	// | `{password_hmac}` | the first 32 hexadecimal digits of an HMAC-SHA-256 of the password, with a secret of this installation |
+	// | `{certificate_cn}` | the common name of the device's verified certificate, from TLS or from the PROXY header of a load balancer that ends TLS |
+	//
+	// **A part of a value.** Some devices put a time or a signature into their client identifier, and would get a new
+	// record at each connect. `before` and `after` cut a value at the first occurrence of a text. They apply from left
+	// to right, to any placeholder but `{password_hmac}`.
+	//
+	// | template | value | key |
+	// |---|---|---|
+	// | `{client_id before "\|"}` | `meter-7\|ts=1712\|` | `meter-7` |
+	// | `{username after ":" before "@"}` | `plant:meter-7@1712` | `meter-7` |
+	//
+	// A cut is skipped if the value lacks the text or nothing would be left. The text is printable ASCII without `"`
+	// and braces. In YAML and in a shell, put the template in single quotes. Brokers and routing rules still see the
+	// whole value, so a device with a new client identifier gets a new broker session. Use `{key}` in command topics:
+	// the key no longer tells the whole value.
+	//
+	// With two or more placeholders, different devices never share a key: `%` and the bytes of the literals are
+	// percent-encoded inside the values, a missing value is empty, and an empty one is `%`. Literals must separate the
+	// placeholders and must not begin with 0–9 or A–F.
+	//
+	// A CONNECT without any of these values has no key, and neither has one with an empty client identifier if the
+	// template uses `{client_id}`. The device is then routed by the policy and not recorded. With `{certificate_cn}`
+	// alone, this concerns devices without a certificate: set
+	// [`client_auth`](docs/reference/configuration.md#listenerstlsclient_auth) to `require` to refuse them.
+	//
+	// There is no key either if it would be longer than 256 bytes or is not UTF-8 text without U+0000, or if the common
+	// name is longer than 128 bytes or has control characters. Such a device returns to the same node each time, and
+	// its broker decides whether to accept it.
+	//
+	// **Assigned client identifiers.** If an MQTT 5 broker assigns a client identifier and keeps the session, the
+	// gateway records the device under the key of that identifier. The device gets its CONNACK when the gateways know
+	// the record, or after 1 s. So it finds its session when it returns with the assigned identifier.
+	//
+	// If this template differs from the replicated one, the replicated one is used and `turnout_identity_differs` is 1.
+	Identity string `yaml:"identity"`
+	// The first policy for unknown devices.
+	Unknown PolicyConfig `yaml:"unknown"`
 }
 
 // PolicyConfig is the policy for unknown devices: refuse, cluster or weighted.
 type PolicyConfig struct {
-	Policy  string `yaml:"policy"`
-	Cluster string `yaml:"cluster"` // for policy "cluster"
+	// What to do with [unknown devices](docs/tasks/devices.md) at first: `refuse`, `cluster` or `weighted`.
+	Policy string `yaml:"policy"`
+	// The cluster to which the policy `cluster` sends unknown devices.
+	Cluster string `yaml:"cluster"`
 }
 
 // LogConfig says what is logged to standard error, and how.
 type LogConfig struct {
-	Level  string `yaml:"level"`  // debug, info, warn or error
-	Format string `yaml:"format"` // text or json
+	// `debug`, `info`, `warn` or `error`.
+	Level string `yaml:"level"`
+	// `text` or `json`; one event per line on standard error.
+	Format string `yaml:"format"`
 }
 
 // DefaultConfig returns a configuration that serves on loopback alone.

@@ -87,42 +87,6 @@ func TestLoadRefuses(t *testing.T) {
 	}
 }
 
-// TestEveryKeyIsDocumented holds docs/reference/configuration.md against the types.
-func TestEveryKeyIsDocumented(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join("..", "docs", "reference", "configuration.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	var walk func(prefix string, ty reflect.Type)
-	walk = func(prefix string, ty reflect.Type) {
-		for f := range fields(ty) {
-			tag, options, _ := strings.Cut(f.Tag.Get("yaml"), ",")
-			if options == "inline" {
-				walk(prefix, f.Type)
-				continue
-			}
-			key := prefix + tag
-			if tag == "" {
-				t.Errorf("%s.%s has no yaml key", ty, f.Name)
-			}
-			inner := f.Type
-			list := ""
-			for inner.Kind() == reflect.Pointer || inner.Kind() == reflect.Slice {
-				if inner.Kind() == reflect.Slice {
-					list = "[]"
-				}
-				inner = inner.Elem()
-			}
-			if inner.Kind() == reflect.Struct {
-				walk(key+list+".", inner)
-			} else if !strings.Contains(string(text), "`"+key+"`") && !strings.Contains(string(text), "`"+tag+"`") {
-				t.Errorf("%s is not documented", key)
-			}
-		}
-	}
-	walk("", reflect.TypeFor[Config]())
-}
-
 func fields(ty reflect.Type) func(func(reflect.StructField) bool) {
 	return func(yield func(reflect.StructField) bool) {
 		for i := range ty.NumField() {

@@ -16,6 +16,7 @@ func (n *Node) buildBalancer(o Options, mux rpc.Mux) error {
 		MaxSessions: n.gateway.MaxSessions(), Sized: n.config.MaxSessions > 0,
 	})
 	return o.Registerer.Register(prometheus.NewCounterFunc(prometheus.CounterOpts{
-		Name: "turnout_sessions_rebalanced_total", Help: "Sessions that the gateway closed because it had more than its share.",
+		Name: "turnout_sessions_rebalanced_total",
+		Help: "Connections that the gateway closed because it had more than its share.",
 	}, n.balancer.CountClosed))
 }

@@ -10,6 +10,18 @@ import (
 	"github.com/turnout-mqtt/turnout/node/internal/trial"
 )
 
+// The kinds of findings about a new shared topic.
+const (
+	// A broker refuses the login or the filter of a shared topic, or this gateway cannot read the credential. This is a
+	// loss, and blocks the change.
+	kindShareRefused = "share_refused"
+	// A warning that a broker of a shared topic lacks MQTT 5. Its own messages do not cross, and applications that also
+	// reach it hear copies twice.
+	kindShareOnlyReceives = "share_only_receives"
+	// A warning that a broker of a shared topic cannot be reached within 4 seconds.
+	kindShareNotTried = "share_not_tried"
+)
+
 func (n *Node) newTrial() trial.Trial { return trial.Trial{Tables: n.tables, Channels: n.commander} }
 
 // tryChannel logs in at a node with the credential of its cluster's channel, and tries the rights that carrying needs.
@@ -35,13 +47,13 @@ func (s shareTrial) TryShare(ctx context.Context, share *fsm.PutSharedTopic) (fo
 		f := client.Finding{Count: len(p.Members), Unit: "broker", Message: "at " + p.DescribeMembers() + ", " + p.Cause}
 		switch p.Outcome {
 		case trial.ShareRefused:
-			f.Kind, f.Severity, f.Blocks = "share_refused", client.SeverityLoss, true
+			f.Kind, f.Severity, f.Blocks = kindShareRefused, client.SeverityLoss, true
 			f.Remedy = "give --credential a login that may subscribe and publish on the filter, or choose other --clusters"
 		case trial.ShareOnlyReceives:
-			f.Kind, f.Severity = "share_only_receives", client.SeverityWarning
+			f.Kind, f.Severity = kindShareOnlyReceives, client.SeverityWarning
 			f.Remedy = "enable MQTT 5 there, or choose other --clusters"
 		case trial.ShareUnknown:
-			f.Kind, f.Severity = "share_not_tried", client.SeverityWarning
+			f.Kind, f.Severity = kindShareNotTried, client.SeverityWarning
 			f.Message = "the login could not be tried at " + p.DescribeMembers() + ": " + p.Cause
 			f.Remedy = `the gateways keep trying, and "turnout topic show" has the state`
 		}

@@ -23,79 +23,115 @@ const (
 
 // Config is the part of the configuration file that is about devices.
 type Config struct {
+	// The ports on which devices and applications connect. A list in the file replaces the default listener.
 	Listeners []ListenerConfig `yaml:"listeners"`
-	// ConnectTimeout bounds the time from the complete CONNECT to the CONNACK, including all attempts.
+	// Time limit from the complete CONNECT to the CONNACK, including all attempts.
 	ConnectTimeout time.Duration `yaml:"connect_timeout"`
-	// ConnectWait bounds the time from accept to the complete CONNECT, including the PROXY header and the TLS handshake. 0: defaultConnectWait, or
-	// ConnectTimeout if that differs from its default.
+	// Time limit from accept to the complete CONNECT, including the PROXY header and the TLS handshake. 0 means 30 s,
+	// or as long as `connect_timeout` if you change that.
 	ConnectWait time.Duration `yaml:"connect_wait"`
-	// MaxConnectBytes bounds a CONNECT packet, fixed header included.
+	// Largest CONNECT packet, including its fixed header.
 	MaxConnectBytes int `yaml:"max_connect_bytes"`
-	// Strict refuses every CONNECT that breaks the standard, not only those that can't be routed.
+	// Refuse each CONNECT that violates the standard, not only those that cannot be routed.
 	Strict bool `yaml:"strict"`
-	// MaxAttempts is how many nodes are tried for one CONNECT.
+	// Broker nodes to try for one CONNECT.
 	MaxAttempts int `yaml:"max_attempts"`
-	// DialTimeout and ConnackTimeout bound one attempt. Without another node that may help, the node may take until ConnectTimeout for its CONNACK.
-	DialTimeout    time.Duration `yaml:"dial_timeout"`
+	// Time limit for connecting to one node.
+	DialTimeout time.Duration `yaml:"dial_timeout"`
+	// Time limit for a node's first answer. If no other node can help, the gateway waits for this one until
+	// `connect_timeout`.
 	ConnackTimeout time.Duration `yaml:"connack_timeout"`
-	// MaxSessions bounds the connected devices; 0: half the limit of open files.
+	// Maximum devices on this gateway, those being connected included. Further ones get "server busy". 0: half of the
+	// open files that the process may have beyond 256.
 	MaxSessions int `yaml:"max_sessions"`
-	// ConnectsPerSecond bounds the CONNECTs at this gateway; 0: no limit. The limits of broker clusters are in the replicated tables.
+	// Maximum CONNECTs per second on this gateway. Further ones get "connection rate exceeded". 0: unlimited. Limits
+	// per cluster: [Connection limits](docs/tasks/limits.md).
 	ConnectsPerSecond int `yaml:"connects_per_second"`
-	// TLSHandshakes bounds the handshakes in progress, with devices and, separately, with nodes. More wait for their turn within ConnectTimeout.
+	// Concurrent TLS handshakes with devices, and the same number with broker nodes. More wait within `connect_wait`. A
+	// device that is silent for 2 s during its handshake loses its place to one that waits.
 	TLSHandshakes int `yaml:"tls_handshakes"`
-	// DeferAccept leaves a connection in the kernel until its first bytes come (TCP_DEFER_ACCEPT, Linux only). Silent connections then cost the
-	// gateway nothing, last about a second longer, and are not counted when they end without a byte.
+	// Let the kernel hold new connections for about a second until data arrives (`TCP_DEFER_ACCEPT`, Linux).
+	// Connections that end without a byte then cost nothing and are not counted as probes.
 	DeferAccept bool `yaml:"defer_accept"`
-	// IOUring batches reads and writes through io_uring where the host allows that.
+	// [Batch system calls](docs/reference/sizing.md) where the host allows it. With `false`, the gateway makes no
+	// io_uring call.
+	//
+	// The shipped systemd unit allows io_uring. The Helm chart, `kernel.io_uring_disabled` and kernels before 5.18 get
+	// epoll with AIO.
 	IOUring bool `yaml:"io_uring"`
-	// AIO batches them through Linux AIO where io_uring is refused or off.
+	// Without io_uring, batch system calls through Linux AIO. It stays off with `io_uring: false` under a seccomp
+	// filter.
 	AIO bool `yaml:"aio"`
-	// UserTimeout is how long sent bytes and keepalive probes may stay unacknowledged on either side of a session (TCP_USER_TIMEOUT, RFC 5482; Linux
-	// only).
+	// `8s` to `1h` (Linux, RFC 5482). A connection breaks after this time if sent bytes stay unacknowledged or the
+	// receiver accepts nothing. A silent peer is probed after half of this time, and at least four times before its
+	// connection breaks. A device with a longer MQTT keep alive may sleep: it is probed after its keep alive, and its
+	// connection breaks after 1.5 times that, but never earlier than `tcp_user_timeout`.
 	UserTimeout time.Duration `yaml:"tcp_user_timeout"`
-	// SourceAddresses are local addresses to dial brokers from, in turn. One address allows about 28 000 connections to one broker address. Empty:
-	// the system chooses.
+	// Local addresses for connections to brokers, used in turn, such as `[10.0.0.5, 10.0.0.6]`. Each adds a range of
+	// [source ports](docs/reference/sizing.md). One address allows about 28,000 connections to one broker address. If
+	// unset, the system chooses.
 	SourceAddresses []string `yaml:"source_addresses"`
-	// Takeover ends the older session of a device that connects again to another node, as one server would.
+	// End the older connection of a device that connects again to [another broker node](docs/tasks/connections.md). Set
+	// it alike on all gateways.
+	//
+	// A gateway with `false` neither ends older connections nor has others end any. A takeover ignores the close rate,
+	// and happens even while closing is stopped. After a gateway fails, some takeovers wait for about 10 s.
 	Takeover bool `yaml:"takeover"`
-	// ConnectionLogBytes is the memory for what happened to devices; 0: nothing is remembered.
+	// Memory for the [connection log](docs/reference/refusals.md); 0 turns it off. Half is for refusals and half for
+	// connections, with 16 lines per device. A full log first evicts devices from addresses with many devices, oldest
+	// first, so a flood does not push out an isolated failure.
 	ConnectionLogBytes int `yaml:"connection_log_bytes"`
 }
 
 // ListenerConfig is one address for devices or for applications.
 type ListenerConfig struct {
-	Name    string     `yaml:"name"`    // label in metrics: 1–32 of a–z, 0–9, '-' and '_'
-	Address string     `yaml:"address"` // host:port; port 0 takes a free one
-	TLS     *TLSConfig `yaml:"tls"`     // nil: plain TCP
-	// ProxyProtocol is ProxyOff (also when empty), ProxyAccept or ProxyRequire.
+	// Name of the listener, which metrics use as a label: 1 to 32 of a–z, 0–9, `-` and `_`.
+	Name string `yaml:"name"`
+	// The `host:port` to listen on. Port 0 takes a free one.
+	Address string `yaml:"address"`
+	// Turns on [TLS](docs/tasks/device-tls.md). Without this section, the listener uses plain TCP.
+	TLS *TLSConfig `yaml:"tls"`
+	// `accept`: trusted sources may send a PROXY header, version 1 or 2. `require`: each connection must come from a
+	// trusted source and have one. If unset, it is `off`.
 	ProxyProtocol string `yaml:"proxy_protocol"`
-	// Trusted are the networks in CIDR form that may send a PROXY header.
+	// Networks that may send a PROXY header, such as `[10.0.0.0/24]`.
 	Trusted []string `yaml:"trusted"`
-	// ConnectsPerSource bounds the CONNECTs per second of one source address. It needs ProxyRequire or Forwarded, because otherwise all devices behind
-	// a load balancer have the same address. 0: no limit.
+	// Maximum CONNECTs per second from one source address (IPv6: one /64); 0: unlimited. Needs
+	// `proxy_protocol: require` or `forwarded`, because otherwise a load balancer counts as one source.
 	ConnectsPerSource int `yaml:"connects_per_source"`
-	// NewDevicesPerSource bounds the new devices per second that are recorded from one source address; more are served, but not recorded. It needs
-	// one of them too. 0: no limit.
+	// Maximum devices per second that are recorded for the first time from one source address; 0: unlimited. Further
+	// ones are served but not recorded. Needs `proxy_protocol: require` or `forwarded`.
 	NewDevicesPerSource int `yaml:"new_devices_per_source"`
-	// WebSocketPath makes this a listener for MQTT over WebSocket at this HTTP path; empty: MQTT over TCP.
+	// Accept MQTT over WebSocket under this path, such as `/mqtt`; with `tls`, secure WebSocket. Subprotocols: `mqtt`,
+	// `mqttv3.1`, `mqtt-v3`, `mqtt-v3.1.1`, `mqtt-v5`. Each MQTT packet is sent as one binary frame; one of more than
+	// 64 KiB may be a fragmented message.
 	WebSocketPath string `yaml:"websocket_path"`
-	// WebSocketOrigins are the web origins that may connect, such as "https://console.example.com"; empty, or "*": all.
+	// Web origins that may connect, such as `[https://app.example.com]`. Requests without an origin do not come from a
+	// browser and are always accepted. If unset or `["*"]`, any origin may connect.
 	WebSocketOrigins []string `yaml:"websocket_origins"`
-	// Forwarded names the HTTP proxies in front of a WebSocket listener; nil: none.
+	// The [HTTP proxies](docs/tasks/load-balancers.md) in front of a listener with `websocket_path`, with both keys
+	// below.
 	Forwarded *ForwardedConfig `yaml:"forwarded"`
-	// Role is RoleDevice (also when empty) or RoleApplication. The fields below are for applications.
-	Role           string   `yaml:"role"`
-	Clusters       []string `yaml:"clusters"`         // that they reach, and that receive their credentials; "*": all
-	Users          []string `yaml:"users"`            // user names or certificate names that may connect; "*": anybody
-	MaxPacketBytes int      `yaml:"max_packet_bytes"` // in both directions; 0: 16 MiB
+	// `device` (if unset) or `application`, which gives backends [one connection to all
+	// clusters](docs/tasks/applications.md).
+	Role string `yaml:"role"`
+	// Required for applications: the clusters that they reach, or `["*"]`. Each receives their credentials. List
+	// standbys too.
+	Clusters []string `yaml:"clusters"`
+	// Required for applications: the user names or certificate names that may connect. `["*"]` admits anybody, also
+	// without a name.
+	Users []string `yaml:"users"`
+	// Largest packet to or from an application, 1 KiB to 256 MiB; 0: 16 MiB.
+	MaxPacketBytes int `yaml:"max_packet_bytes"`
 }
 
 // ForwardedConfig says who may state a device's address in an HTTP header. It is separate from Trusted, because a TCP
 // load balancer passes forged headers on.
 type ForwardedConfig struct {
-	Header string   `yaml:"header"` // such as X-Forwarded-For
-	From   []string `yaml:"from"`   // networks of the proxies, in CIDR form
+	// The one header in which the proxies state the device's address, such as `X-Forwarded-For`.
+	Header string `yaml:"header"`
+	// Networks of the proxies, such as `[10.0.1.0/24]`.
+	From []string `yaml:"from"`
 }
 
 // TLSConfig is the TLS of a listener.

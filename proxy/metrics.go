@@ -18,20 +18,41 @@ import (
 type result string
 
 const (
-	resultAccepted     result = "accepted"       // CONNACK success, handed to the relay
-	resultBroker       result = "broker_refused" // a broker refused the device, and the device got that answer
-	resultBrokerClosed result = "broker_closed"  // a broker closed the connection instead of answering the CONNECT, and so did the gateway
-	resultProbe        result = "probe"          // closed without a byte, as health checks do
-	resultHangup       result = "hangup"         // the device left before it got an answer
-	resultTimeout      result = "timeout"        // the CONNECT was not complete in time
-	resultProxyHeader  result = "proxy_header"   // PROXY header missing, malformed or from an untrusted source
-	resultTLS          result = "tls_handshake"
-	resultTLSRevoked   result = "tls_revoked" // the authority has revoked the device's certificate
-	resultTLSDisplaced result = "tls_ousted"  // silent in the middle of its handshake while other devices waited for a place
-	resultUnavailable  result = "unavailable" // no node could serve the device
+	// No refusal: the device got a successful CONNACK.
+	resultAccepted result = "accepted"
+	// The broker refused the device, for example because of a wrong password. Look up the code in the cause; the
+	// broker's log has more.
+	resultBroker result = "broker_refused"
+	// The broker closed the connection instead of answering. See the broker's log; it may reject the client identifier.
+	resultBrokerClosed result = "broker_closed"
+	// The connection closed without a byte, as health checks do. It is only counted.
+	resultProbe result = "probe"
+	// The device left before it got an answer. Look for a slow broker, or a device with a short timeout.
+	resultHangup result = "hangup"
+	// The device did not send a complete CONNECT within `connect_wait`. Check the network and the device.
+	resultTimeout result = "timeout"
+	// The PROXY header is missing, malformed or from an address that `trusted` does not name. Compare the listener with
+	// the [load balancer](docs/tasks/load-balancers.md).
+	resultProxyHeader result = "proxy_header"
+	// The device and the gateway do not agree on TLS: no common version or cipher suite, a missing, expired or unknown
+	// certificate, or the device does not trust the gateway. Follow the cause.
+	resultTLS result = "tls_handshake"
+	// The CA revoked the certificate of the device. Issue a new certificate.
+	resultTLSRevoked result = "tls_revoked"
+	// The device was silent during its TLS handshake while others waited. Raise `tls_handshakes` if many devices are
+	// slow.
+	resultTLSDisplaced result = "tls_ousted"
+	// No node could serve the device: stopped, slow, a wrong certificate, a missing CA file …. Follow the cause;
+	// `turnout cluster node list` shows it for every node.
+	resultUnavailable result = "unavailable"
+	// A stopping gateway turned the device away. It is only counted.
 	resultShuttingDown result = "shutting_down"
-	resultOverload     result = "overload" // closed at once, because the gateway ran short of descriptors
-	resultMemory       result = "memory"   // the memory budget for unfinished connections was used up
+	// The gateway has no file descriptors left, and closed the connection at once. Raise its limit of open files, or
+	// add a gateway.
+	resultOverload result = "overload"
+	// Unfinished connections have filled the [memory budget](docs/reference/sizing.md). Block their source, or give the
+	// gateway more memory.
+	resultMemory result = "memory"
 )
 
 // removedCluster is the value of the label cluster for clusters that do not exist any more.
@@ -60,7 +81,9 @@ type Metrics struct {
 func NewMetrics(r prometheus.Registerer) (*Metrics, error) {
 	m := &Metrics{
 		connects: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "turnout_connects_total", Help: "Connections from devices, by listener and by how they went up to CONNACK.",
+			Name: "turnout_connects_total",
+			Help: "Connections from devices, each counted once. The result is accepted, or the reason for the " +
+				"refusal.",
 		}, []string{"listener", "result"}),
 		attempts: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "turnout_upstream_attempts_total", Help: "CONNECTs handed to broker nodes, by cluster and by what came back; \"removed\" are clusters that are gone.",
@@ -70,25 +93,36 @@ func NewMetrics(r prometheus.Registerer) (*Metrics, error) {
 			Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10},
 		}),
 		ends: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "turnout_session_ends_total", Help: "Relayed sessions that ended, by what ended them.",
+			Name: "turnout_session_ends_total",
+			Help: "Connections that ended because of one side (..._end, ..._reset), a broken WebSocket rule " +
+				"(ws_...), or the gateway (moved, closed, drained, duplicate, shutdown).",
 		}, []string{"cause"}),
 		bindings: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "turnout_bindings_total", Help: "Bindings of devices to nodes, by what became of them.",
+			Name: "turnout_bindings_total",
+			Help: "Bindings of devices to nodes. Recorded: created, or replaced if the earlier node is gone or " +
+				"draining. Nothing to write: bound (the record existed), kept (an earlier binding won), stale " +
+				"(the device was moved). Over a limit: cluster_full, over_budget. Lost: full (65,536 were " +
+				"queued), failed, unknown. A lost binding does not affect the connection, and is written at the " +
+				"next CONNECT.",
 		}, []string{"result"}),
 		seen: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "turnout_seen_total", Help: "Confirmations that devices with bindings are still there, by what became of them.",
+			Name: "turnout_seen_total", Help: "Daily confirmations of bindings, by result.",
 		}, []string{"result"}),
 		accepting: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "turnout_accept_errors_total", Help: "Errors of accept, each followed by a pause.",
+			Name: "turnout_accept_errors_total", Help: "Errors while accepting connections. Each is followed by a pause.",
 		}, []string{"listener"}),
 		provisional: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "turnout_provisional_lookups_total", Help: "Devices routed before a leader had confirmed since the start that the tables of this gateway lack nothing.",
+			Name: "turnout_provisional_lookups_total",
+			Help: "Devices routed by tables from this gateway's disk that no leader had confirmed yet.",
 		}),
 		notices: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "turnout_session_notices_dropped_total", Help: "Notices of new sessions that did not reach another gateway, which may keep an older session of the device.",
+			Name: "turnout_session_notices_dropped_total",
+			Help: "Notices of new connections that did not reach another gateway, below feature level 6. It may " +
+				"keep an older connection of the device.",
 		}),
 		notesDropped: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "turnout_connection_log_dropped_total", Help: "Events of devices that the connection log missed because too many came at once.",
+			Name: "turnout_connection_log_dropped_total",
+			Help: "Events of devices that the connection log missed because too many came at once.",
 		}),
 	}
 	m.closed, m.tls, m.resumptions = newClosedCounter(), newTLSFailureCounter(), newResumptionCounter()
@@ -154,7 +188,7 @@ type sessionCollector struct {
 
 func newSessionCollector(s *session.Table, v *views) *sessionCollector {
 	return &sessionCollector{sessions: s, views: v, desc: prometheus.NewDesc(
-		"turnout_sessions", "Relayed sessions, by cluster; \"removed\" is a cluster that is gone.", []string{"cluster"}, nil)}
+		"turnout_sessions", "Connected devices, by cluster; \"removed\" is a cluster that is gone.", []string{"cluster"}, nil)}
 }
 
 // Describe implements prometheus.Collector.
@@ -175,30 +209,33 @@ func (g *Gateway) registerGauges(r prometheus.Registerer) error {
 		newCertCollector(g),
 		g.guards.Offenders.Excess,
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "turnout_sessions_limit", Help: "Most devices that may be connected at a time.",
+			Name: "turnout_sessions_limit", Help: "Maximum number of connected devices.",
 		}, func() float64 { return float64(g.cfg.MaxSessions) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "turnout_source_ports_used_ratio", Help: "Largest share of the source ports in use from one address of this gateway to one broker node.",
+			Name: "turnout_source_ports_used_ratio",
+			Help: "Largest share of the source ports in use from one address of this gateway to one broker node. " +
+				"Linux only.",
 		}, g.brokers.Ports.InUse),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "turnout_rings_outdated", Help: "Broker clusters whose ring could not be built: the one before serves, or none.",
+			Name: "turnout_rings_outdated",
+			Help: "Clusters whose hash ring could not be built. The previous ring stays in use.",
 		}, func() float64 { return float64(g.views.get().OutdatedRings()) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "turnout_binding_queue", Help: "Bindings waiting to be written.",
+			Name: "turnout_binding_queue", Help: "Bindings that wait to be written.",
 		}, func() float64 { return float64(g.bindings.depth() + g.ruleBinds.depth()) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "turnout_binding_age_seconds", Help: "For how long the oldest binding has been waiting to be written; 0 when none is.",
+			Name: "turnout_binding_age_seconds", Help: "Age of the oldest waiting binding; 0 if there is none.",
 		}, func() float64 {
 			return max(g.bindings.queue.age(time.Now()), g.ruleBinds.queue.age(time.Now())).Seconds()
 		}),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "turnout_nodes_cooling", Help: "Broker nodes whose last attempt from here failed.",
+			Name: "turnout_nodes_cooling", Help: "Broker nodes whose last attempt from this gateway failed.",
 		}, func() float64 { return float64(g.health.Failing()) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "turnout_connecting", Help: "Connections from devices that are not in the relay.",
+			Name: "turnout_connecting", Help: "Connections from devices that have no CONNACK yet.",
 		}, func() float64 { return float64(g.pendingCount.Load()) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "turnout_tls_handshakes", Help: "TLS handshakes under way.",
+			Name: "turnout_tls_handshakes", Help: "TLS handshakes in progress.",
 		}, func() float64 { return float64(g.handshakes()) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "turnout_carries_running", Help: "Sessions that this gateway is carrying from an old broker.",

@@ -12,7 +12,7 @@ type certCollector struct {
 
 func newCertCollector(g *Gateway) *certCollector {
 	return &certCollector{gateway: g, desc: prometheus.NewDesc("turnout_listener_certificate_expiry_timestamp_seconds",
-		"When the certificate of a listener with TLS ends, as it was last read.", []string{"listener"}, nil)}
+		"Expiry of the certificate of a TLS listener.", []string{"listener"}, nil)}
 }
 
 // Describe implements prometheus.Collector.

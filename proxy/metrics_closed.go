@@ -22,7 +22,9 @@ const (
 // newClosedCounter returns the counter of sessions that the gateway closed.
 func newClosedCounter() *prometheus.CounterVec {
 	vec := prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "turnout_sessions_closed_total", Help: "Sessions that the gateway closed by itself, by reason and by whether the last packets were placed on packet boundaries and taken.",
+		Name: "turnout_sessions_closed_total",
+		Help: "Connections that the gateway closed, by reason. The boundary says whether the DISCONNECT was " +
+			"sent between two packets: yes, no, or none if there was none to send.",
 	}, []string{"reason", "boundary"})
 	for _, c := range closingCauses() {
 		for _, b := range []string{boundaryKept, boundaryMissed, boundaryNone} {

@@ -36,9 +36,9 @@ type trafficCollector struct {
 func newTrafficCollector(t *trafficCounters, v *views) *trafficCollector {
 	return &trafficCollector{traffic: t, views: v,
 		packets: prometheus.NewDesc("turnout_relayed_packets_total",
-			"MQTT packets carried after CONNACK, by cluster, direction and type; \"removed\" are clusters that are gone.", []string{"cluster", "direction", "type"}, nil),
+			"MQTT packets relayed after CONNACK, by cluster, direction and type; \"removed\" are clusters that are gone.", []string{"cluster", "direction", "type"}, nil),
 		bytes: prometheus.NewDesc("turnout_relayed_bytes_total",
-			"Bytes carried after CONNACK, by cluster, direction and type of packet, \"other\" where a stream is not MQTT; \"removed\" are clusters that are gone.", []string{"cluster", "direction", "type"}, nil),
+			"Bytes relayed after CONNACK, by cluster, direction and type of packet, \"other\" where a stream is not MQTT; \"removed\" are clusters that are gone.", []string{"cluster", "direction", "type"}, nil),
 	}
 }
 

@@ -10,6 +10,14 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/session"
 )
 
+// Why the gateway closed a connection. Package evict has the other reasons.
+const (
+	// The gateway had more than its share of the connections in a [rebalance](docs/tasks/balancing.md).
+	detailRebalanced = "rebalanced"
+	// The device's messages were at another broker. Its next CONNECT [fetches them](docs/tasks/carrying.md).
+	detailSessionElsewhere = "session_elsewhere"
+)
+
 // MaxSessions returns how many devices the gateway accepts.
 func (g *Gateway) MaxSessions() int { return g.cfg.MaxSessions }
 
@@ -40,7 +48,7 @@ func (g *Gateway) ForecastReturns() func(*session.Session) bool {
 // another gateway. It spares those that are being carried, and returns the others. Do not call it on an event loop.
 func (g *Gateway) ShedSessions(ctx context.Context, sessions []*session.Session) (queued []*session.Session) {
 	ending := session.NewEnding(fsm.CloseReturn, relay.CauseMoved)
-	ending.Detail, ending.Text = "rebalanced", "the gateway had more than its share of the connections"
+	ending.Detail, ending.Text = detailRebalanced, "the gateway had more than its share of the connections"
 	checked := make(chan *session.Session, len(sessions)) // nil for one that stays
 	for _, s := range sessions {
 		check := func() {

@@ -88,7 +88,7 @@ func (g *Gateway) ReconnectDevice(owner fsm.SessionOwner, at fsm.Place) {
 	s.Loop().Post(func() {
 		if _, upstream := s.Conns(); s.Running() && !carry.IsCarrying(upstream) {
 			ending := session.NewEnding(fsm.CloseDisconnect, relay.CauseMoved)
-			ending.Detail, ending.Text = "session_elsewhere", "its messages were at another broker"
+			ending.Detail, ending.Text = detailSessionElsewhere, "its messages were at another broker"
 			g.evictions.RequestEnding(s.ID, ending)
 		}
 	})

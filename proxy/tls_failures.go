@@ -15,7 +15,8 @@ type tlsFailures map[cause.Reason]prometheus.Counter
 
 func newTLSFailureCounter() *prometheus.CounterVec {
 	return prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "turnout_tls_failures_total", Help: "Failed TLS handshakes with devices, by listener and reason.",
+		Name: "turnout_tls_failures_total",
+		Help: "Failed TLS handshakes, by the reason behind the result tls_handshake.",
 	}, []string{"listener", "reason"})
 }
 

@@ -8,7 +8,7 @@ import (
 
 func newResumptionCounter() *prometheus.CounterVec {
 	return prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "turnout_tls_resumptions_total", Help: "TLS handshakes at listeners with resume_for: resumed, or why not.",
+		Name: "turnout_tls_resumptions_total", Help: "Handshakes at listeners with resume_for: resumed, or why not.",
 	}, []string{"listener", "result"})
 }
 

@@ -46,6 +46,53 @@ type ApplicationCheck struct {
 
 // ApplicationFailure counts the messages and filters of an application that did not get through for one reason, at all
 // gateways and over all its connections.
+//
+// Each count has one of these outcomes. The first two raise the alarms `application_refused` and
+// `application_dropped`.
+//
+//   - `refused`: the gateway or a broker did not accept a message or filter. The application was told, unless it
+//     sent QoS 0.
+//   - `dropped`: a message was taken or acknowledged, and will never arrive.
+//   - `flagged`: brokers took a message, but it may miss a receiver.
+//
+// These are the reasons for a refusal or a drop:
+//
+//   - `other_topic`: the topic matches no device topic.
+//   - `unknown_device`: the topic names a device that has no home.
+//   - `cluster_not_listed`: the message belongs to a cluster that the listener does not list.
+//   - `broker`: a broker refused it.
+//   - `too_large`: the packet exceeds the limit in the cause.
+//   - `unavailable`: a broker or gateway did not answer in time.
+//   - `overflow`: the application reads QoS 0 messages too slowly.
+//   - `memory`: the application was disconnected, because the memory budget was full.
+//   - `too_many_filters`: the application is at the limit.
+//   - `not_stored`: the tables did not take the filters of a persistent session.
+//   - `bad_filter`, `bad_packet`: it breaks a rule of MQTT, or the filter is too long.
+//
+// A count stays for an hour after its last event, also when the application has disconnected.
+// `turnout application remove` clears it. Clients of one user that send no client identifier share their counts,
+// under the last identifier that the gateway assigned.
+//
+// Each gateway keeps about 500 counts in memory, and loses them when it restarts or is upgraded. When it is full,
+// it evicts the oldest count of the user and reason that have the most.
+//
+// The gateway cannot count what a broker discards without a word. Brokers do that with a forbidden QoS 0 message,
+// and often with any forbidden message over MQTT 3.1.1. Mosquitto grants a filter that its ACL file forbids, and
+// delivers nothing.
+//
+// These are the reasons for a flag:
+//
+//   - `unrecorded_key`: under `--other-topics refuse`, a message for a key without a record went only to its future
+//     home.
+//   - `retained_missed`: a value was published before its device had a record, and the device got another broker.
+//   - `retained_copies`: other brokers keep such a value too, as with `--other-topics all` or `least_loaded`. If
+//     the device deletes it, applications still get a copy, and so does the device at its next broker.
+//   - `retained_at_fallback`: a value or deletion went to a device's fallback or standby, and not to its home.
+//
+// The flag `unrecorded_key` ends when the key gets a record, unless the gateway had over 250 counts. Each gateway
+// remembers about 12 000 values for keys without a record, until it restarts or is upgraded. Values that it has
+// forgotten cause neither a flag nor the finding `retained_early`. It does not notice a newer value that goes
+// through another gateway.
 type ApplicationFailure struct {
 	Outcome string    `json:"outcome" enum:"refused,dropped,flagged" doc:"dropped: the message was acknowledged or taken, and will never arrive. flagged: brokers took it, and it may miss a receiver"`
 	Reason  string    `json:"reason" doc:"As in turnout_application_refusals_total, or the reason of a flag"`

@@ -11,30 +11,62 @@ import (
 // Codes of problems that the API itself makes. Those of the replicated tables come through unchanged: invalid, not_found, conflict,
 // in_use, unsupported, no_leader, unknown, timeout.
 const (
-	CodeBadRequest       = "bad_request"        // 400: not readable as a request, such as broken JSON
-	CodeInvalid          = "invalid"            // 422: readable, but breaks a rule or a bound
-	CodeUnauthorized     = "unauthorized"       // 401: no token, or not a valid one
-	CodeForbidden        = "forbidden"          // 403: the token's role does not reach
-	CodeNotFound         = "not_found"          // 404
-	CodeMethodNotAllowed = "method_not_allowed" // 405
-	CodeRequestTimeout   = "request_timeout"    // 408: the body did not arrive in time
-	CodeConflict         = "conflict"           // 412 with If-Match or If-None-Match, otherwise 409
-	CodeInUse            = "in_use"             // 409
-	CodeRuleHidden       = "rule_hidden"        // 409: a routing rule could never apply; force=true stores it
-	CodeTooLarge         = "too_large"          // 413
-	CodeMediaType        = "media_type"         // 415: Content-Type or Content-Encoding not taken
-	CodeMisdirected      = "misdirected"        // 421: Host does not belong to a loopback address
-	CodeInternal         = "internal"           // 500
-	CodeUnsupported      = "unsupported"        // 501
-	CodeClosingStopped   = "closing_stopped"    // 409: nothing is closed while ClosingSettings.Stopped is set
-	CodeNotLeader        = "not_leader"         // 409: only the leader does this; the detail names it
-	CodeNoLeader         = "no_leader"          // 503: nothing was written; try again after Retry-After
-	CodeDiskFull         = "disk_full"          // 503: nothing was written, because the disk of the leader is full
-	CodeDiskFailed       = "disk_failed"        // 503: nothing was written, because the disk of the gateway does not work
-	CodeUnreachable      = "unreachable"        // 503: the gateway that the request is about cannot be reached; nothing was done
-	CodeOverloaded       = "overloaded"         // 503: too many requests at once
-	CodeUnknown          = "unknown"            // 504: the write may or may not have been applied
-	CodeTimeout          = "timeout"            // 504: written, but the asked gateway has not applied it yet
+	// 400: invalid JSON, or a duplicate key in it. Correct the body.
+	CodeBadRequest = "bad_request"
+	// 422: a field breaks a rule, or a query parameter has no value (`?dry_run` instead of `?dry_run=true`). `errors[]`
+	// names the field and the rule.
+	CodeInvalid = "invalid"
+	// 401: no token, or one that this gateway does not know. Check `TURNOUT_TOKEN_FILE`; the log of the gateway names a
+	// tokens file that it cannot use.
+	CodeUnauthorized = "unauthorized"
+	// 403: the token's role is too low. The message names the required role.
+	CodeForbidden = "forbidden"
+	// 404: no such path, device, cluster, node or gateway.
+	CodeNotFound = "not_found"
+	// 405: the path does not have this method.
+	CodeMethodNotAllowed = "method_not_allowed"
+	// 408: the body did not arrive in time.
+	CodeRequestTimeout = "request_timeout"
+	// 412 with `If-Match` or `If-None-Match`, otherwise 409: the record has changed, or already exists. Read it,
+	// decide, and write again.
+	CodeConflict = "conflict"
+	// 409: still in use: a cluster that devices, rules or the policy refer to, a gateway that runs, or an identity
+	// template with recorded devices. The message says what uses it. With an `assessment`, a
+	// [finding](docs/tasks/findings.md) blocks the change: follow its remedy, or add `?force=true`.
+	CodeInUse = "in_use"
+	// 409: a [routing rule](docs/tasks/rules.md) could never apply, or is a likely mistake. Change it or the order, or
+	// add `?force=true`.
+	CodeRuleHidden = "rule_hidden"
+	// 413: the body is too large.
+	CodeTooLarge = "too_large"
+	// 415: the `Content-Type` or `Content-Encoding` is not accepted.
+	CodeMediaType = "media_type"
+	// 421: Host does not belong to a loopback address.
+	CodeMisdirected = "misdirected"
+	// 500: the gateway failed unexpectedly. See its log.
+	CodeInternal = "internal"
+	// 501: a gateway of an older release does not know this feature. [Upgrade it](docs/tasks/upgrades.md).
+	CodeUnsupported = "unsupported"
+	// 409: closing connections is switched off; no connection was ended. Use `turnout settings set --resume-closing`.
+	CodeClosingStopped = "closing_stopped"
+	// 409: only the leader can restore a backup. Ask the gateway that the message names.
+	CodeNotLeader = "not_leader"
+	// 503: nothing was written. Try again after `Retry-After`.
+	CodeNoLeader = "no_leader"
+	// 503: nothing was written, because the leader's disk is full. See the alarm in `turnout status`.
+	CodeDiskFull = "disk_full"
+	// 503: nothing was written, because the disk below `data_dir` does not work. See the alarm in `turnout status`.
+	CodeDiskFailed = "disk_failed"
+	// 503: the gateway that holds the connection, or that should drain, does not answer; nothing was done. Use
+	// `turnout gateway list`.
+	CodeUnreachable = "unreachable"
+	// 503: too many requests, large requests (8 MiB of JSON in all) or imports at once; nothing was done. Try again
+	// after `Retry-After`.
+	CodeOverloaded = "overloaded"
+	// 504: the write may or may not take effect. Read the record before you write again.
+	CodeUnknown = "unknown"
+	// 504: written, but the asked gateway has not applied it yet.
+	CodeTimeout = "timeout"
 )
 
 // Problem is an error answer (RFC 9457, application/problem+json). It never repeats a value that was sent.

@@ -84,12 +84,20 @@ func (a *app) main(ctx context.Context, args []string) int {
 func (a *app) rootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "turnout",
-		Short: "A self-contained cluster of MQTT gateways",
-		Long: `A self-contained cluster of MQTT gateways.
+		Short: "MQTT gateways that route each device to its broker",
+		Long: `MQTT gateways that route each device to its broker.
 
-turnout serve runs a gateway. Most other commands ask the admin API of a running gateway, whose URL is in TURNOUT_URL.`,
+turnout serve runs a gateway. Most other commands ask the admin API of a running gateway, whose URL is in TURNOUT_URL.
+If one says "no answer from", the gateway is down, the URL is wrong, or TURNOUT_CA_FILE lacks the gateway's CA.
+For cluster add and cluster set, a --url after the verb means --management-url; put it first, or use --gateway-url.
+
+Lists take --limit and --all. On a terminal, a table is cut to the width and names the columns that it left out, and
+control characters appear as escapes such as \u001b. In a pipe or a file, a table is complete.
+
+The exit code is 0 for success, 1 for a refusal or a failure, and 2 for wrong usage.`,
 		Example: `  turnout serve --config /etc/turnout/turnout.yaml
-  TURNOUT_URL=http://gw-1.example:8080 turnout status`,
+  TURNOUT_URL=http://gw-1.example:8080 turnout status
+  . <(turnout completion bash)`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Version:       a.release,

@@ -13,37 +13,29 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.yaml.in/yaml/v4"
 
+	"github.com/turnout-mqtt/turnout/cmd/turnout/internal/reference"
 	"github.com/turnout-mqtt/turnout/node"
 )
 
-// alertRule is a rule of deploy/prometheus/alerts.yaml. Unknown keys are errors.
-type alertRule struct {
-	Alert       string            `yaml:"alert"`
-	Expr        string            `yaml:"expr"`
-	For         string            `yaml:"for"`
-	Labels      map[string]string `yaml:"labels"`
-	Annotations map[string]string `yaml:"annotations"`
-}
-
-func loadAlerts(t *testing.T) []alertRule {
+// loadAlertGroups reads the alert rules. Unknown keys are errors.
+func loadAlertGroups(t *testing.T) []reference.AlertGroup {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join("..", "..", "deploy", "prometheus", "alerts.yaml"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	var file struct {
-		Groups []struct {
-			Name  string      `yaml:"name"`
-			Rules []alertRule `yaml:"rules"`
-		} `yaml:"groups"`
-	}
+	var file struct{ Groups []reference.AlertGroup }
 	d := yaml.NewDecoder(strings.NewReader(string(b)))
 	d.KnownFields(true)
 	if err := d.Decode(&file); err != nil {
 		t.Fatal(err)
 	}
-	var all []alertRule
-	for _, g := range file.Groups {
+	return file.Groups
+}
+
+func loadAlerts(t *testing.T) (all []reference.AlertRule) {
+	t.Helper()
+	for _, g := range loadAlertGroups(t) {
 		all = append(all, g.Rules...)
 	}
 	if len(all) == 0 {
@@ -237,19 +229,19 @@ func TestBalanced(t *testing.T) {
 // runbook is what an alert's annotation of that name must be.
 func runbook(alert string) string { return "docs/alerts.md#" + strings.ToLower(alert) }
 
-// TestMetrics checks the alert rules, docs/alerts.md, docs/metrics.md and the dashboard against the metrics that gateways serve.
+// TestMetrics checks the alert rules, docs/metrics.md and the dashboard against the metrics that gateways serve.
 func TestMetrics(t *testing.T) {
 	names, text := described(t), scrapeThree(t)
 	for name, summed := range familiesOf(text) {
 		names[name] = summed || names[name]
 	}
-	t.Run("alert rules", func(t *testing.T) { checkAlerts(t, names, text, readDoc(t, "alerts.md")) })
-	t.Run("documented", func(t *testing.T) { checkDoc(t, names, readDoc(t, "metrics.md")) })
+	t.Run("alert rules", func(t *testing.T) { checkAlerts(t, names, text) })
+	t.Run("documented", func(t *testing.T) { checkDoc(t, names, text, readDoc(t, "metrics.md")) })
 	t.Run("dashboard", func(t *testing.T) { checkDashboard(t, names, text) })
 }
 
-// checkAlerts checks that every rule is complete, can come true, and is explained, and that every alarm of a gateway has a rule.
-func checkAlerts(t *testing.T, names families, text, doc string) {
+// checkAlerts checks that every rule is complete and can come true, and that every alarm of a gateway has a rule.
+func checkAlerts(t *testing.T, names families, text string) {
 	seen := map[string]bool{}
 	duration := regexp.MustCompile(`^[1-9][0-9]*[smh]$`)
 	for _, r := range loadAlerts(t) {
@@ -271,9 +263,6 @@ func checkAlerts(t *testing.T, names families, text, doc string) {
 		if got := r.Annotations["runbook"]; got != runbook(r.Alert) {
 			t.Errorf("%s: runbook %q, want %q", r.Alert, got, runbook(r.Alert))
 		}
-		if !strings.Contains(doc, "\n### "+r.Alert+"\n") {
-			t.Errorf("%s: docs/alerts.md does not say what to do", r.Alert)
-		}
 		if !balanced(r.Expr) {
 			t.Errorf("%s: brackets or quotes are not closed: %s", r.Alert, r.Expr)
 		}
@@ -288,13 +277,8 @@ func checkAlerts(t *testing.T, names families, text, doc string) {
 		}
 		checkMatchers(t, r, text)
 	}
-	for _, m := range regexp.MustCompile(`(?m)^### (Turnout\w+)$`).FindAllStringSubmatch(doc, -1) {
-		if !seen[m[1]] {
-			t.Errorf("docs/alerts.md explains %s, which is no rule", m[1])
-		}
-	}
 	for _, m := range regexp.MustCompile(`(?m)^turnout_alarm\{alarm="(\w+)"\}`).FindAllStringSubmatch(text, -1) {
-		if !slices.ContainsFunc(loadAlerts(t), func(r alertRule) bool { return strings.Contains(r.Expr, `alarm="`+m[1]+`"`) }) {
+		if !slices.ContainsFunc(loadAlerts(t), func(r reference.AlertRule) bool { return strings.Contains(r.Expr, `alarm="`+m[1]+`"`) }) {
 			t.Errorf("no rule is about the alarm %s", m[1])
 		}
 	}
@@ -306,7 +290,7 @@ var (
 )
 
 // checkMatchers looks for every value that a rule wants of a label, where the metric is served. Values of job and code come from elsewhere.
-func checkMatchers(t *testing.T, r alertRule, text string) {
+func checkMatchers(t *testing.T, r reference.AlertRule, text string) {
 	t.Helper()
 	for _, s := range selector.FindAllStringSubmatch(r.Expr, -1) {
 		if !strings.Contains(text, "\n"+s[1]+"{") {
@@ -338,7 +322,12 @@ func readDoc(t *testing.T, page string) string {
 var fromElsewhere = []string{"go_", "process_"}
 
 // checkDoc checks that every metric is explained, and that every one that is explained is there.
-func checkDoc(t *testing.T, names families, doc string) {
+func checkDoc(t *testing.T, names families, text, doc string) {
+	for _, m := range typeLine.FindAllStringSubmatch(text, -1) {
+		if strings.HasPrefix(m[1], "turnout_") && !strings.Contains(doc, "| `"+m[1]+"` | "+m[2]) {
+			t.Errorf("%s is not documented as a %s", m[1], m[2])
+		}
+	}
 	for name := range names {
 		if !strings.Contains(doc, "\n| `"+name+"` |") &&
 			!slices.ContainsFunc(fromElsewhere, func(prefix string) bool {

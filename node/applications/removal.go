@@ -13,8 +13,12 @@ import (
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
 )
 
-// kindSessionsStay is the kind of the finding for brokers that keep the subscriptions of a removed application.
-const kindSessionsStay = "application_sessions_stay"
+// The kind of the finding about a removal.
+const (
+	// Brokers keep the subscriptions of a removed application. With a `$share` filter, that is a loss, and otherwise a
+	// warning.
+	kindSessionsStay = "application_sessions_stay"
+)
 
 const (
 	unsubscribeWait = 5 * time.Second // for all brokers

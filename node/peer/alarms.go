@@ -15,62 +15,135 @@ type Alarm struct {
 
 // The alarms of this package. Each needs a remedy in remedies.go.
 const (
-	alarmDiskSlow = "disk_slow" // a write to the log takes long
-	alarmDiskHung = "disk_hung" // a write to the log does not end: the peer port is cut off
-	alarmDiskFull = "disk_full" // writes are parked until there is space
+	// A write took more than 5 s; the gateway is not ready.
+	alarmDiskSlow = "disk_slow"
+	// A write has not returned for 20 s. The gateway refuses writes, and the others continue without it.
+	alarmDiskHung = "disk_hung"
+	// Less than 10 % (at most 8 GiB) is free. Below 5 % (at most 4 GiB) a leader steps down and refuses writes. With
+	// nothing free, writes wait. The gateway frees its reserve `raft/ballast` automatically.
+	alarmDiskFull = "disk_full"
+	// Reads, writes or snapshots fail.
 	alarmDiskFail = "disk_failed"
+	// The gateway moved its newest snapshot to `raft/damaged` and used the previous one.
 	alarmSnapshot = "snapshot_damaged"
-	alarmLoop     = "snapshot_loop" // snapshots are installed again and again without getting anywhere
+	// The leader keeps sending the same snapshot.
+	alarmLoop = "snapshot_loop"
+	// A leadership transfer hangs; the leader restarts Raft automatically.
 	alarmTransfer = "leadership_stuck"
-	alarmStill    = "replication_stuck" // the leader found a follower that answers and applies nothing
-	alarmClock    = "clock_skew"
-	alarmExpiry   = "certificate_expiry"
-	alarmReload   = "certificate_reload" // the files of peer.tls cannot be read; what was read before stays
+	// A gateway answers the leader but applies nothing.
+	alarmStill = "replication_stuck"
+	// The clock of this gateway differs from that of another.
+	alarmClock = "clock_skew"
+	// The peer certificate of this gateway or its CA expires soon, and needs [renewal](docs/tasks/security.md).
+	alarmExpiry = "certificate_expiry"
+	// The files of `peer.tls` cannot be read. The previous certificate stays in use.
+	alarmReload = "certificate_reload"
+	// Two gateways claim the same identity in gossip.
 	alarmConflict = "gossip_conflict"
-	alarmDetached = "detached" // this gateway is a clone, or has founded a second cluster
-	alarmKey      = "gossip_key"
-	alarmDiffer   = "tables_differ" // the leader found tables that are not like its own
-	alarmLeader   = "no_leader"     // longer than an election takes: devices are served, nothing is written
-	alarmVoter    = "voter_lost"    // a voter is gone and nobody can take its place
-	alarmBackup   = "backup_failed"
-	alarmRestore  = "restore_unconfirmed" // a restore was begun, and it is not known whether the cluster took it
+	// The gateway is a clone, or may have founded a second installation: [detached gateways](docs/tasks/gateways.md).
+	alarmDetached = "detached"
+	// Gossip arrives that none of this gateway's [keys](docs/tasks/security.md) decrypts.
+	alarmKey = "gossip_key"
+	// A gateway's tables differ from the leader's.
+	alarmDiffer = "tables_differ"
+	// The gateway has known no leader for longer than an election takes. It serves devices, but nothing can be written.
+	alarmLeader = "no_leader"
+	// A voter is gone and no gateway can replace it.
+	alarmVoter = "voter_lost"
+	// A [scheduled backup](docs/tasks/backup.md) failed.
+	alarmBackup = "backup_failed"
+	// A [restore](docs/tasks/backup.md) has begun, and it is not known whether the gateways took it.
+	alarmRestore = "restore_unconfirmed"
 )
 
 // The alarms of the other parts, for [Peer.SetAlarm].
 const (
-	AlarmFiles        = "file_reload"            // changed files cannot be read; what was read before stays
-	AlarmCertificates = "tls_certificate_expiry" // a certificate or authority of a listener, the admin API or a broker cluster ends soon
-	AlarmRevocations  = "revocation_list"        // a revocation list is overdue
-	AlarmMissingValue = "missing_value"          // a key that protects access or locates data has no value
-	AlarmPorts        = "source_ports"           // connections to a broker node take nearly all source ports
-	AlarmMemory       = "memory_budget"          // clients were refused because a pool of the memory budget was full
-	AlarmWebhook      = "webhook"                // events were dropped, or the receiver does not take them
-	AlarmMove         = "move"                   // a move of devices has stopped itself
-	AlarmStandby      = "standby"                // the standby of a cluster has its devices; only the leader says so
-	AlarmLocalStandby = "standby_without_quorum" // this gateway has switched a standby by itself
-	AlarmRegistry     = "registry"               // the registry of the policy ask does not say where devices belong
+	// A changed file cannot be read. Its previous content stays in use.
+	AlarmFiles = "file_reload"
+	// A certificate or CA of a listener, the admin API or a cluster expires within 14 days.
+	AlarmCertificates = "tls_certificate_expiry"
+	// A revocation list for [device certificates](docs/tasks/device-tls.md) is overdue.
+	AlarmRevocations = "revocation_list"
+	// A configuration key that protects access or locates data is null, blank, `[]` or `{}`, or `--config` or
+	// `TURNOUT_CONFIG` is empty. `turnout config check` warns of it, and the gateway logs it and starts. A saved output
+	// of `turnout config show` that lists every key may keep its empty defaults, except for `client_ca_file`.
+	AlarmMissingValue = "missing_value"
+	// 80 % of the source ports towards a node are in use, or a connection found none in the last minute.
+	AlarmPorts = "source_ports"
+	// The memory budget has refused a client in the last one or two minutes.
+	//
+	// The pool `connects` holds unfinished TLS handshakes, WebSocket upgrades and CONNECTs, and bytes behind a CONNECT.
+	// When it is full, the gateway closes larger connections, then those stalled for 2 s, then the newest; a plain
+	// CONNECT of up to 2 KiB always passes.
+	//
+	// The pool `applications` holds 128 KiB per application, 48 KiB per broker connection, filters and remembered
+	// topics. When it is full, the gateway refuses new applications and disconnects one that grows.
+	//
+	// The pool `messages` holds the waiting messages of applications. When it is full, applications with a backlog of
+	// 32 KiB or more wait. The gateway disconnects the largest ones that stall for 2 s, and any that waits for 30 s.
+	//
+	// The pool `uploads` holds workbooks, device lists and large API requests. When it is full, the API answers 503
+	// with `Retry-After`, or 413 if the request alone is too large.
+	AlarmMemory = "memory_budget"
+	// The receiver of the [webhook](docs/tasks/webhook.md) takes no events, or some were dropped.
+	AlarmWebhook = "webhook"
+	// A move of devices has stopped itself.
+	AlarmMove = "move"
+	// No node of a cluster answered, so its [standby](docs/tasks/failover.md) has the devices.
+	AlarmStandby = "standby"
+	// This gateway has switched a standby by itself.
+	AlarmLocalStandby = "standby_without_quorum"
+	// The [registry](docs/tasks/registry.md) does not say where unknown devices belong.
+	AlarmRegistry = "registry"
 
-	AlarmApplicationLeg   = "application_leg"    // an application on this gateway misses a cluster or a node
-	AlarmApplicationOrder = "application_order"  // it may have got the messages of a device in another order
-	AlarmRemovedNode      = "removed_node"       // devices of this gateway are connected to a node that the tables no longer have
-	AlarmClientIDConflict = "client_id_conflict" // two devices take one session from each other again and again
+	// An application on this gateway misses a broker.
+	AlarmApplicationLeg = "application_leg"
+	// An application got a device's queued messages from two brokers.
+	AlarmApplicationOrder = "application_order"
+	// Devices of this gateway are connected to a node or cluster that the tables no longer have.
+	AlarmRemovedNode = "removed_node"
+	// Two devices fight over one client ID.
+	AlarmClientIDConflict = "client_id_conflict"
 
-	AlarmApplicationRefused = "application_refused" // this gateway has refused a message or filter of an application
-	AlarmApplicationDropped = "application_dropped" // it has taken a message to or from an application, and dropped it
+	// This gateway refused a message or filter of an application in the last 10 minutes.
+	AlarmApplicationRefused = "application_refused"
+	// This gateway took a message to or from an application in the last 10 minutes, and could not deliver it.
+	AlarmApplicationDropped = "application_dropped"
 
-	AlarmShareMember  = "shared_topic_member"  // messages of a shared topic do not cross at one of its brokers
-	AlarmShareLoss    = "shared_topic_loss"    // a shared topic has lately lost messages
-	AlarmShareStopped = "shared_topic_stopped" // a gateway has stopped a shared topic because of a loop
+	// A broker of a shared topic that this gateway forwards is unreachable, refuses the login or the filter, or may
+	// lack retained values, for 3 seconds.
+	AlarmShareMember = "shared_topic_member"
+	// A shared topic that this gateway forwards lost messages in the last 10 minutes.
+	AlarmShareLoss = "shared_topic_loss"
+	// A shared topic is stopped because of a loop.
+	AlarmShareStopped = "shared_topic_stopped"
 
-	// Only the leader raises these.
-	AlarmApplicationAway  = "application_away"  // a cluster lacks the subscriptions of an absent application
-	AlarmApplicationReach = "application_reach" // devices went to a cluster that an application does not list
-	AlarmCapacity         = "cluster_capacity"  // a cluster is nearly full, or would overfill its standby
-	AlarmRebalance        = "rebalance"         // the gateways stay uneven in spite of the standing setting
-	AlarmClusterDown      = "cluster_down"      // no gateway can use any node of a cluster
-	AlarmClusterRefusing  = "cluster_refusing"  // a cluster refuses most of its known devices
-	AlarmSubscriptionSets = "subscription_sets" // the table of subscription sets takes no new filters
-	AlarmSessionsLost     = "sessions_lost"     // a cluster lost most of its sessions without an order
+	// A broker lacks the subscriptions of an absent application.
+	AlarmApplicationAway = "application_away"
+	// A move, a rule or a standby took devices to a cluster that an application does not list.
+	AlarmApplicationReach = "application_reach"
+	// A cluster is at 80 % of its capacity, or would overfill its standby.
+	AlarmCapacity = "cluster_capacity"
+	// `--rebalance-auto` cannot even out the gateways.
+	AlarmRebalance = "rebalance"
+	// No gateway can use any node of a cluster.
+	//
+	// The leader raises `cluster_down`, `cluster_refusing` and `sessions_lost` within 30 s, from what all gateways
+	// report. A cluster gets only the first that applies. A new leader keeps its predecessor's alarms for up to 15 s.
+	// Without a leader, `no_leader` is on instead. Gateways of older releases contribute nothing.
+	AlarmClusterDown = "cluster_down"
+	// More known devices are refused than connected, and most recent attempts fail. It takes 20 devices; in a smaller
+	// cluster more than half, and at least 2.
+	//
+	// Each device counts once, with its last outcome in three minutes. A device is known if it has a record or was
+	// connected in that time. Refusals by blocks, rules and Turnout's own limits do not count. Above 1,024 devices per
+	// cluster and gateway, the numbers come from a sample.
+	AlarmClusterRefusing = "cluster_refusing"
+	// A cluster carries sessions, and the tables have no room for new topic filters.
+	AlarmSubscriptionSets = "subscription_sets"
+	// More than half of a cluster's connections, and at least 3, ended without a DISCONNECT or an order to close them,
+	// and are not back.
+	AlarmSessionsLost = "sessions_lost"
 )
 
 // FollowsLeader reports whether only the leader raises the alarm. It clears it when it steps down, even if the cause

@@ -14,30 +14,39 @@ import (
 )
 
 // Config is the `peer` section of the configuration file.
+// The caller of New replaces AutoTLS by the files that it has issued.
 type Config struct {
-	// Address is where the peer port listens, "host:port". Port 0 takes a free one.
+	// The `host:port` to listen on for Raft and forwarded writes. Port 0 takes a free one.
 	Address string `yaml:"address"`
-	// Advertise is how the other gateways reach the peer port, "host:port"; the host may be a name, which is resolved
-	// at each dial. Empty means Address.
-	Advertise string            `yaml:"advertise"`
-	TLS       credentials.Files `yaml:"tls"`
-	// GossipAddress is where gossip listens, "host:port" over UDP and TCP.
+	// The `host:port` at which other gateways reach `peer.address`, if that differs. A name is resolved for each
+	// connection.
+	Advertise string `yaml:"advertise"`
+	// Turns on mutual TLS 1.3. The certificate needs the DNS names `peer.turnout` and `<name>.peer.turnout`, with this
+	// gateway's `name` in lower case.
+	TLS credentials.Files `yaml:"tls"`
+	// The `host:port` to listen on for gossip, over UDP and TCP.
 	GossipAddress string `yaml:"gossip_address"`
-	// GossipAdvertise is how the others reach it; gossip carries IP addresses, so a name is resolved once at start.
+	// Where other gateways reach `peer.gossip_address`, if that differs. A name is resolved once, on this host. It must
+	// not be a loopback address there: some systems have their own name in `/etc/hosts` as 127.0.1.1.
 	GossipAdvertise string `yaml:"gossip_advertise"`
-	// GossipKeysFile holds the gossip keys, one in base64 per line (16, 24 or 32 bytes), the first of which encrypts.
+	// Base64 keys of 16, 24 or 32 bytes, one per line. The first encrypts, all decrypt. Mode 0600, or 0640 if root owns
+	// the file.
 	GossipKeysFile string `yaml:"gossip_keys_file"`
-	// GossipAllow are the networks, in CIDR notation, that gossip is taken from; empty for any. The gateway's own address is among them.
+	// Networks such as `10.0.0.0/8` from which gossip is accepted; must include this gateway's own address. If unset,
+	// any address is accepted.
 	GossipAllow []string `yaml:"gossip_allow"`
-	// Join are gossip addresses of other gateways, "host:port". A gateway's own address among them does no harm.
+	// Gossip addresses of other gateways; may include its own.
 	Join []string `yaml:"join"`
-	// Expect is how many empty gateways make a new cluster: 1, 3 or 5. It means nothing once there is data.
+	// How many empty gateways found the installation together: 1, 3 or 5. Later it only sets the number of voters: 5
+	// allows five, otherwise there are [up to three](docs/tasks/gateways.md). Use the same value on all gateways.
 	Expect int `yaml:"expect"`
-	// AutoTLS has Turnout issue the certificate and the gossip key. The caller of New replaces it by their files.
+	// Turnout [issues the certificate and the gossip key](docs/tasks/security.md), in place of `peer.tls` and
+	// `peer.gossip_keys_file`. It stays on while `data_dir` has that certificate and `peer.tls` is not set.
 	AutoTLS bool `yaml:"auto_tls"`
-	// InviteFile holds the invite with which AutoTLS gets them from another gateway.
+	// An [invite](docs/tasks/security.md) for the first start; or put it in `TURNOUT_INVITE`. Either implies
+	// `peer.auto_tls`.
 	InviteFile string `yaml:"invite_file"`
-	// Insecure lets the port be reachable from other hosts without TLS and gossip keys.
+	// Allow addresses that are not loopback without TLS and gossip keys.
 	Insecure bool `yaml:"insecure"`
 }
 

@@ -40,26 +40,32 @@ type Metrics struct {
 func NewMetrics(r prometheus.Registerer) (*Metrics, error) {
 	m := &Metrics{
 		proposals: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "turnout_raft_proposals_total", Help: "Commands proposed on this gateway, by result: ok, refused, no_leader, unknown.",
+			Name: "turnout_raft_proposals_total",
+			Help: "Commands proposed on this gateway: ok, refused, no_leader, unknown.",
 		}, []string{"result"}),
 		forwarded: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "turnout_raft_forwarded_total", Help: "Commands sent from this gateway to the leader.",
+			Name: "turnout_raft_forwarded_total", Help: "Commands forwarded to the leader.",
 		}),
 		refused: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "turnout_peer_handshakes_refused_total", Help: "Connections refused on the peer port, by reason.",
 		}, []string{"reason"}),
 		storeSeconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "turnout_raft_store_duration_seconds", Help: "Time of one write to Raft's files, fsync included, by operation.", Buckets: storeBuckets,
+			Name: "turnout_raft_store_duration_seconds",
+			Help: "Duration of a write to Raft's files, fsync included: log, stable (term and vote), snapshot (each" +
+				" write of a part) or ballast (the disk reserve).", Buckets: storeBuckets,
 		}, []string{"op"}),
 		leaderChanges: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "turnout_raft_leader_changes_total", Help: "Times that this gateway saw another leader, or the same one in another term.",
 		}),
 		rejoins: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "turnout_gossip_rejoins_total", Help: "Tries to bring gossip together with a gateway that it does not show, by result: ok, failed.",
+			Name: "turnout_gossip_rejoins_total",
+			Help: "Attempts to contact a gateway that is missing in gossip: ok, failed.",
 		}, []string{"result"}),
 		compared: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "turnout_tables_compared_total",
-			Help: "Comparisons of another gateway's tables with those of this leader, by result: same, different, skipped, unreachable.",
+			Help: "Comparisons of other gateways' checksums with this leader's at the same index, each minute: " +
+				"same, different, unreachable, or skipped if the leader did not have that index. GET /v1/status " +
+				"has the checksum, because a metric cannot hold 64 bits.",
 		}, []string{"result"}),
 		lag: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "turnout_gateway_lag_entries", Help: "Entries by which a gateway's tables were behind the leader's at the last comparison, by id; on the leader alone.",
@@ -79,22 +85,25 @@ func NewMetrics(r prometheus.Registerer) (*Metrics, error) {
 		m.compared.WithLabelValues(result)
 	}
 	d := &m.descs
-	d.state = prometheus.NewDesc("turnout_raft_state", "1 for the state that this gateway is in.", []string{"state"}, nil)
-	d.leader = prometheus.NewDesc("turnout_raft_leader", "1 if a leader is known.", nil, nil)
-	d.term = prometheus.NewDesc("turnout_raft_term", "Present term.", nil, nil)
-	d.applied = prometheus.NewDesc("turnout_raft_applied_index", "Index of the last command that the tables finished.", nil, nil)
-	d.contact = prometheus.NewDesc("turnout_raft_last_contact_seconds", "Time since the leader was heard from; 0 on the leader, absent if it never was.", nil, nil)
+	d.state = prometheus.NewDesc("turnout_raft_state", "1 for the current Raft state of this gateway.", []string{"state"}, nil)
+	d.leader = prometheus.NewDesc("turnout_raft_leader", "1 if this gateway knows a leader.", nil, nil)
+	d.term = prometheus.NewDesc("turnout_raft_term", "Current term.", nil, nil)
+	d.applied = prometheus.NewDesc("turnout_raft_applied_index", "Index of the last command applied to the tables.", nil, nil)
+	d.contact = prometheus.NewDesc("turnout_raft_last_contact_seconds",
+		"Time since the last message of the leader; 0 on the leader, absent if there never was one.", nil, nil)
 	d.peers = prometheus.NewDesc("turnout_raft_peers", "Gateways in the Raft configuration.", []string{"suffrage"}, nil)
-	d.gossip = prometheus.NewDesc("turnout_gossip_members", "Gateways seen in gossip.", []string{"state"}, nil)
-	d.ready = prometheus.NewDesc("turnout_peer_ready", "1 once this gateway is a member with complete tables and a row in the roster.", nil, nil)
-	d.alarm = prometheus.NewDesc("turnout_alarm", "1 while the alarm is on; GET /v1/status has its text.", []string{"alarm"}, nil)
+	d.gossip = prometheus.NewDesc("turnout_gossip_members", "Gateways seen in gossip by state.", []string{"state"}, nil)
+	d.ready = prometheus.NewDesc("turnout_peer_ready", "1 if this gateway is a member with complete tables.", nil, nil)
+	d.alarm = prometheus.NewDesc("turnout_alarm",
+		"1 while the alarm is on. GET /v1/status has its text, and the log shows when it started and "+
+			"ended.", []string{"alarm"}, nil)
 	d.expiry = prometheus.NewDesc("turnout_peer_certificate_expiry_timestamp_seconds",
-		"When this gateway's certificate or its authority ends, whichever is first; absent without TLS.", nil, nil)
+		"Expiry of this gateway's certificate or its CA, whichever is first; absent without TLS.", nil, nil)
 	d.skew = prometheus.NewDesc("turnout_peer_clock_skew_seconds",
 		"How far the clock that differs most is ahead of this gateway's, negative when behind; absent until one was compared.", nil, nil)
 	d.leaderInfo = prometheus.NewDesc("turnout_raft_leader_info",
 		"1 for the gateway that leads as far as this one knows, by id and name; absent when none does.", []string{"gateway", "name"}, nil)
-	d.devices = prometheus.NewDesc("turnout_cluster_devices", "Device records that name a broker cluster.", []string{"cluster"}, nil)
+	d.devices = prometheus.NewDesc("turnout_cluster_devices", "Device records by cluster.", []string{"cluster"}, nil)
 	if r == nil {
 		return m, nil
 	}

@@ -60,35 +60,38 @@ func figures() []figure {
 		out = append(out, figure{prometheus.NewDesc(name, help, nil, nil), kind, read})
 	}
 	const gauge, counter = prometheus.GaugeValue, prometheus.CounterValue
-	add(gauge, "turnout_raft_commit_index", "Index of the last entry that this gateway knows to be committed.",
+	add(gauge, "turnout_raft_commit_index", "Index of the last entry known to be committed.",
 		func(s *scrape) float64 { return float64(s.status.CommitIndex) })
-	add(gauge, "turnout_raft_last_log_index", "Index of the last entry in the log of this gateway, committed or not.",
+	add(gauge, "turnout_raft_last_log_index", "Index of the last entry in the log, committed or not.",
 		func(s *scrape) float64 { return float64(s.status.LastLogIndex) })
-	add(gauge, "turnout_raft_last_snapshot_index", "Index of the newest snapshot on this gateway, 0 without one.",
+	add(gauge, "turnout_raft_last_snapshot_index", "Index of the newest snapshot; 0 without one.",
 		func(s *scrape) float64 { return s.number("last_snapshot_index") })
-	add(gauge, "turnout_raft_apply_queue", "Batches of committed entries that wait for the tables.",
+	add(gauge, "turnout_raft_apply_queue", "Batches of committed entries that wait to be applied.",
 		func(s *scrape) float64 { return s.number("fsm_pending") })
-	add(gauge, "turnout_raft_leaderless_seconds", "Time since this gateway last knew a leader; 0 while it knows one.",
+	add(gauge, "turnout_raft_leaderless_seconds",
+		"Time since this gateway last knew a leader; 0 while it knows one.",
 		func(s *scrape) float64 { return s.peer.leaders.absent().Seconds() })
-	add(gauge, "turnout_roster_gateways", "Gateways of the roster.",
+	add(gauge, "turnout_roster_gateways", "Gateways in the installation.",
 		func(s *scrape) float64 { return float64(len(s.topo.Gateways)) })
 	add(gauge, "turnout_tables_devices", "Device records in the tables.",
 		func(s *scrape) float64 { return float64(s.tables.Devices) })
-	add(gauge, "turnout_tables_clusters", "Broker clusters in the tables.",
+	add(gauge, "turnout_tables_clusters", "Clusters in the tables.",
 		func(s *scrape) float64 { return float64(len(s.topo.Clusters)) })
-	add(gauge, "turnout_tables_halted", "1 once an entry was met that this release does not know: the tables stand still since.",
+	add(gauge, "turnout_tables_halted",
+		"1 if the log contains an entry that this release does not know. The tables no longer change.",
 		func(s *scrape) float64 { return number(s.tables.Halted != nil) })
-	add(gauge, "turnout_tables_feature_level", "Feature level in force.",
+	add(gauge, "turnout_tables_feature_level", "Current feature level.",
 		func(s *scrape) float64 { return float64(s.topo.Features) })
 	add(gauge, "turnout_tables_provisional", "1 while the tables come from the disk of this gateway, and no leader has confirmed since the start that nothing is missing.",
 		func(s *scrape) float64 { return number(s.status.Provisional) })
 	add(gauge, "turnout_disk_free_bytes", "Room on the file system of data_dir; 0 with a size of 0 before it was measured.",
 		func(s *scrape) float64 { return float64(s.status.Disk.Free) })
-	add(gauge, "turnout_disk_size_bytes", "Size of the file system of data_dir.",
+	add(gauge, "turnout_disk_size_bytes", "Size of the file system of data_dir; 0 before it was measured.",
 		func(s *scrape) float64 { return float64(s.status.Disk.Size) })
-	add(counter, "turnout_raft_store_panics_total", "Reads and writes of the log's file that panicked; each became an error.",
+	add(counter, "turnout_raft_store_panics_total",
+		"Reads and writes of the log file that panicked. Each became an error.",
 		func(s *scrape) float64 { return float64(s.peer.store.Log.Panics()) })
-	add(counter, "turnout_gossip_undecrypted_total", "Messages of gossip that no key of this gateway fits.",
+	add(counter, "turnout_gossip_undecrypted_total", "Gossip messages encrypted with an unknown key.",
 		func(s *scrape) float64 { return float64(s.peer.gossip.Undecrypted()) })
 	add(gauge, "turnout_raft_db_free_pages", "Pages of the log's file that are free.",
 		func(s *scrape) float64 { return float64(s.bolt.FreePageN) })

@@ -29,13 +29,13 @@ import (
 
 // Config is the part of the configuration file under "registry". The address of the registry is in the replicated policy.
 type Config struct {
-	// SecretFile holds the key of the signatures, in one line.
+	// File with the signing key, one line of at least 16 bytes. Without it the registry is not asked.
 	SecretFile string `yaml:"secret_file"`
-	// CAFile names the authorities of the registry; empty: those of the system.
+	// CAs of the registry's certificate, PEM. If unset, the system's CAs apply.
 	CAFile string `yaml:"ca_file"`
-	// MaxRequests is how many devices this gateway asks about at the same time.
+	// Concurrent requests per gateway, 1 to 1000.
 	MaxRequests int `yaml:"max_requests"`
-	// Standard decodes a whsec_ secret and ends the requests after status 410, as Standard Webhooks describes.
+	// Decode a `whsec_` secret and stop after status 410, as [Standard Webhooks](docs/tasks/webhook.md) describes.
 	Standard bool `yaml:"standard"`
 }
 
@@ -122,7 +122,9 @@ func New(o Options) (*Registry, error) {
 		config: o.Config, tables: o.Tables, name: o.Name, sender: newSender(o), alarm: o.Alarm, open: map[questionKey]*question{},
 		epoch: strconv.FormatInt(time.Now().UnixMicro(), 36),
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Namespace: "turnout", Name: "registry_requests_total", Help: "Questions for the registry of the policy ask, by result.",
+			Namespace: "turnout", Name: "registry_requests_total",
+			Help: "Requests to the registry of the policy ask: cluster, refused, later, failed, or skipped if it " +
+				"was not asked because it does not answer or too many devices wait.",
 		}, []string{"result"}),
 	}
 	for _, result := range []string{resultCluster, resultRefused, resultLater, resultFailed, resultSkipped} {

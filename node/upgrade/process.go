@@ -16,9 +16,16 @@ const DefaultTimeout = 10 * time.Second
 
 // Config is the section upgrade of the configuration. The values of the old process count.
 type Config struct {
-	// Timeout is how long the successor may make no progress. 0 means DefaultTimeout.
+	// How long the new process may make no progress before the old one kills it and goes on, `1s` to `10m`. Loading
+	// large tables counts as progress.
 	Timeout time.Duration `yaml:"timeout"`
-	// KeepPID says whether the first process stays as the parent of its successors: auto (or empty), true or false.
+	// `true`: the first process stays as the parent of its successors. It forwards signals, and exits when the gateway
+	// does. `false`: it exits after the upgrade.
+	//
+	// `auto` keeps the PID in the image, as PID 1 or its child, in the foreground of a terminal, and under runit, s6,
+	// daemontools, OpenRC, supervisord, tini, dumb-init and sudo. Under systemd it does so only if the unit accepts no
+	// notifications, or if a supervisor or script between systemd and the gateway passes on `NOTIFY_SOCKET`. Set `true`
+	// under any other supervisor or script that waits for the process.
 	KeepPID string `yaml:"keep_pid"`
 }
 

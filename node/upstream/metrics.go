@@ -30,11 +30,13 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 		return prometheus.NewGaugeVec(prometheus.GaugeOpts{Namespace: "turnout", Name: name, Help: help}, labels)
 	}
 	m := &Metrics{
-		polls:   counter("upstream_polls_total", "Polls of broker clusters by result, ok or the class of the failure.", "cluster", "result"),
-		lastOK:  gauge("upstream_last_success_timestamp_seconds", "Time of the last successful poll of a broker cluster.", "cluster"),
-		nodes:   gauge("upstream_nodes", "Members of a broker cluster in the tables by state, as the leader's discovery sees them.", "cluster", "state"),
-		alarms:  gauge("upstream_alarms", "Standing alarms of discovery by kind.", "cluster", "kind"),
-		held:    gauge("upstream_removals_held", "Nodes that are gone and wait for an operator to remove them.", "cluster"),
+		polls: counter("upstream_polls_total", "Polls of clusters by result: ok or the kind of failure.", "cluster", "result"),
+		lastOK: gauge("upstream_last_success_timestamp_seconds",
+			"Time of the last successful poll of a cluster.", "cluster"),
+		nodes:  gauge("upstream_nodes", "Members of a broker cluster in the tables by state, as the leader's discovery sees them.", "cluster", "state"),
+		alarms: gauge("upstream_alarms", "Discovery alarms by kind.", "cluster", "kind"),
+		held: gauge("upstream_removals_held",
+			"Nodes that disappeared and wait for an operator to remove them.", "cluster"),
 		removed: counter("upstream_removals_total", "Nodes that discovery removed.", "cluster"),
 
 		registerCommands: sync.OnceValue(func() *channel.Metrics { return channel.NewMetrics(r) }),

@@ -15,10 +15,10 @@ type metrics struct {
 func (w *Webhook) registerMetrics(r prometheus.Registerer) error {
 	w.metrics = metrics{
 		events: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Namespace: "turnout", Name: "webhook_events_total", Help: "Events for the webhook, by result: delivered, or dropped.",
+			Namespace: "turnout", Name: "webhook_events_total", Help: "Events for the webhook: delivered or dropped.",
 		}, []string{"result"}),
 		failures: prometheus.NewCounter(prometheus.CounterOpts{
-			Namespace: "turnout", Name: "webhook_failures_total", Help: "Requests that the webhook's receiver did not take. They are repeated.",
+			Namespace: "turnout", Name: "webhook_failures_total", Help: "Failed webhook requests, which are retried.",
 		}),
 	}
 	w.metrics.events.WithLabelValues("delivered")

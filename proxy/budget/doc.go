@@ -17,12 +17,21 @@ type Limit string
 
 // The limits that refuse a CONNECT.
 const (
-	TooManySessions Limit = "too_many_sessions" // sessions of this gateway
-	GatewayRate     Limit = "gateway_rate"      // CONNECTs per second at this gateway
-	SourceRate      Limit = "source_rate"       // CONNECTs per second of one source address
-	ClusterRate     Limit = "cluster_rate"      // this gateway's share of the cluster's CONNECTs per second
-	NodeRate        Limit = "node_rate"         // this gateway's share of the node's CONNECTs per second
-	DeviceRate      Limit = "device_rate"       // CONNECTs of one device; package limit counts them
+	// The gateway has as many connections as `max_sessions` allows. Raise it, or add a gateway.
+	TooManySessions Limit = "too_many_sessions"
+	// More devices connect than the gateway's `connects_per_second` allows. They retry; raise the limit if it persists.
+	GatewayRate Limit = "gateway_rate"
+	// More devices connect from one address than the listener's `connects_per_source` allows. They retry; raise the
+	// limit if it persists.
+	SourceRate Limit = "source_rate"
+	// This gateway's share of the cluster's CONNECTs per second is used up. Devices retry; raise the
+	// [limit](docs/tasks/limits.md) if it persists.
+	ClusterRate Limit = "cluster_rate"
+	// This gateway's share of a node's CONNECTs per second is used up. Devices retry; raise the
+	// [limit](docs/tasks/limits.md) if it persists.
+	NodeRate Limit = "node_rate"
+	// One device connects too often. Stop its loop, or raise its [limit](docs/tasks/limits.md).
+	DeviceRate Limit = "device_rate"
 )
 
 // The limits that keep a new device from being recorded. It is served all the same.

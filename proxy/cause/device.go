@@ -9,15 +9,24 @@ import (
 
 // Reasons for a failed TLS handshake with a device.
 const (
-	NoCommonCipher     Reason = "no_common_cipher"
-	OldVersion         Reason = "old_version"
-	NoCertificate      Reason = "no_certificate"      // a client certificate is required
-	UnknownCertificate Reason = "unknown_certificate" // not from an authority in client_ca_file, or not valid
+	// The device supports no cipher suite or key exchange of the listener.
+	NoCommonCipher Reason = "no_common_cipher"
+	// The device supports no TLS version of the listener.
+	OldVersion Reason = "old_version"
+	// The device sent no client certificate, and one is required.
+	NoCertificate Reason = "no_certificate"
+	// The client certificate is not from a CA in `client_ca_file`, or is invalid.
+	UnknownCertificate Reason = "unknown_certificate"
+	// The client certificate is not valid at this time.
 	ExpiredCertificate Reason = "expired_certificate"
-	GatewayNotTrusted  Reason = "gateway_not_trusted" // the device does not accept the certificate of the gateway
-	PlainText          Reason = "not_tls"
-	Hangup             Reason = "hangup" // the device closed the connection in the middle of the handshake
-	OtherHandshake     Reason = "other"
+	// The device does not accept the certificate of the gateway.
+	GatewayNotTrusted Reason = "gateway_not_trusted"
+	// The device does not speak TLS.
+	PlainText Reason = "not_tls"
+	// The device closed the connection during the handshake. Some devices do this when they do not trust the gateway.
+	Hangup Reason = "hangup"
+	// Anything else. With `log.level: debug`, the gateway logs each failure with the device's address.
+	OtherHandshake Reason = "other"
 )
 
 // DeviceReasons lists the reasons of [Device].

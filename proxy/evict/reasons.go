@@ -10,11 +10,18 @@ import (
 
 // Why the scheduler closed a session, as the connection log names it.
 const (
-	reasonReassigned        = "reassigned"
-	reasonBlocked           = "blocked"
-	reasonNodeDrained       = "node_drained"
-	reasonNodeLost          = "node_lost"
-	reasonReturnHome        = "return_home"
+	// The named move, revert or change gave the device another home. See `turnout move show N` or
+	// `turnout change list --device KEY`.
+	reasonReassigned = "reassigned"
+	// The named change blocked the device. `turnout device unblock KEY` undoes that.
+	reasonBlocked = "blocked"
+	// The named change drained the device's node. See `turnout change list --cluster NAME`.
+	reasonNodeDrained = "node_drained"
+	// The node has left its cluster. See `turnout cluster node list NAME`.
+	reasonNodeLost = "node_lost"
+	// The device was sent to its home node, because it was at a fallback node or has a new pin.
+	reasonReturnHome = "return_home"
+	// The device was sent back from the standby, because its own cluster works again.
 	reasonReturnFromStandby = "return_from_standby"
 )
 

@@ -16,23 +16,29 @@ const (
 
 // Config names the PEM files of a TLS listener.
 type Config struct {
+	// The certificate and its chain, in PEM.
 	CertFile string `yaml:"cert_file"`
-	KeyFile  string `yaml:"key_file"`
-	// ClientCAFile names the authorities of client certificates.
+	// The private key in PEM, without a passphrase.
+	KeyFile string `yaml:"key_file"`
+	// CAs of client certificates.
 	ClientCAFile string `yaml:"client_ca_file"`
-	// ClientCRLFiles name revocation lists of client certificates, PEM or DER.
+	// [Revocation lists](docs/tasks/device-tls.md) of these CAs, PEM or DER, such as `[/etc/turnout/devices.crl]`.
 	ClientCRLFiles []string `yaml:"client_crl_files"`
-	// ClientAuth is "off", "optional" or "require"; empty: require with ClientCAFile, else off.
+	// `off`, `optional` (if the device sends a certificate, it must be valid) or `require`. If unset, it is `require`
+	// with `client_ca_file`, and otherwise `off`.
 	ClientAuth string `yaml:"client_auth"`
-	// MinVersion is "1.2" (also when empty) or "1.3".
+	// `1.2` or `1.3`. If unset, it is `1.2`.
 	MinVersion string `yaml:"min_version"`
-	// CipherSuites are the cipher suites of TLS 1.2 that devices may use, by the names of Go or OpenSSL; empty: those that Go has on.
+	// Cipher suites of TLS 1.2 for [old devices](docs/tasks/device-tls.md), by their names in OpenSSL or RFC 5246, such
+	// as `[ECDHE-RSA-AES128-GCM-SHA256, AES128-SHA]`. The gateway chooses their order. TLS 1.3 suites are always on. If
+	// unset, Go's defaults apply.
 	CipherSuites []string `yaml:"cipher_suites"`
-	// MaxRecordSize limits the TLS records that devices get, in bytes of data; 0: 16384.
+	// Largest TLS record that devices get, 512 to 16384 bytes of data, for devices with small buffers. 0 means 16384.
 	MaxRecordSize int `yaml:"max_record_size"`
-	// HandOver lets the gateway pass the sessions to its successor in an upgrade; see package tlsrecord.
+	// Keep the TLS connections of devices when the gateway is upgraded; see the [trade-off](docs/tasks/device-tls.md).
 	HandOver bool `yaml:"hand_over"`
-	// ResumeFor is how long after a full handshake a client may resume its session; 0: never.
+	// How long after a full handshake a client may [resume its TLS session](docs/tasks/device-tls.md) at any gateway:
+	// `1m` to `168h`, or `0s` for never.
 	ResumeFor time.Duration `yaml:"resume_for"`
 }
 

@@ -6,15 +6,30 @@ type Reason string
 
 // The reasons of a [ParseError].
 const (
-	ReasonNotMQTT          Reason = "not_mqtt"           // first byte is no CONNECT header
-	ReasonBadLength        Reason = "bad_length"         // length encoding, or length of the packet as given
-	ReasonTooLarge         Reason = "too_large"          // announced length over the limit
-	ReasonBadProtocolName  Reason = "bad_protocol_name"  // neither MQTT nor MQIsdp
-	ReasonBadLevel         Reason = "bad_level"          // level unknown, or not of this name
-	ReasonMalformed        Reason = "malformed"          // a field lies about its length, or a reserved bit is set
-	ReasonProtocolError    Reason = "protocol_error"     // well-formed and forbidden
-	ReasonBadUTF8          Reason = "bad_utf8"           // text that is no UTF-8 or holds U+0000
-	ReasonClientIDRejected Reason = "client_id_rejected" // well-formed client identifier that is not allowed
+	// The first byte is no CONNECT header: the client speaks another protocol, such as TLS or HTTP. Connect to the
+	// right port.
+	ReasonNotMQTT Reason = "not_mqtt"
+	// The length of the CONNECT is wrong or wrongly encoded. Update the device's software; `strict: false` accepts
+	// more.
+	ReasonBadLength Reason = "bad_length"
+	// The CONNECT is longer than `max_connect_bytes`. Raise it.
+	ReasonTooLarge Reason = "too_large"
+	// The protocol name is neither MQTT nor MQIsdp. Update the device's software; `strict: false` accepts more.
+	ReasonBadProtocolName Reason = "bad_protocol_name"
+	// The protocol level is unknown, or does not fit the protocol name. Update the device's software; `strict: false`
+	// accepts more.
+	ReasonBadLevel Reason = "bad_level"
+	// A field of the CONNECT has a wrong length, or a reserved bit is set. Update the device's software;
+	// `strict: false` accepts more.
+	ReasonMalformed Reason = "malformed"
+	// The CONNECT is well-formed, but MQTT forbids it. Update the device's software; `strict: false` accepts more.
+	ReasonProtocolError Reason = "protocol_error"
+	// A text in the CONNECT is not UTF-8, or contains U+0000. Update the device's software; `strict: false` accepts
+	// more.
+	ReasonBadUTF8 Reason = "bad_utf8"
+	// The client identifier is well-formed, but not allowed. Update the device's software; `strict: false` accepts
+	// more.
+	ReasonClientIDRejected Reason = "client_id_rejected"
 )
 
 // Reasons lists every reason, so that a counter can be created for each at start.

@@ -5,27 +5,47 @@ package mqtt
 // gateway gets which refusal is decided in proxy/refusal.go.
 type Refusal uint8
 
-// The refusals of the gateway. 5.0 reason code and 3.x return code stand behind
+// The refusals of the gateway. refusalForms has the 5.0 and the 3.x code of
 // each; where the second is missing a 3.x client sees a closed connection,
 // because 3.1.1 has no code that fits ([MQTT-3.2.2-6]).
 const (
-	RefuseServerUnavailable  Refusal = iota + 1 // 0x88, 0x03: no cluster, no healthy node, node did not answer
-	RefuseBusy                                  // 0x89, 0x03: gateway overloaded, too many connections
-	RefuseQuota                                 // 0x97, 0x03: quota of the tenant or cluster is used up
-	RefuseConnectRate                           // 0x9F, 0x03: too many connections in too short a time
-	RefuseUseAnotherServer                      // 0x9C, 0x03: belongs elsewhere for now
-	RefuseServerMoved                           // 0x9D, 0x03: belongs elsewhere for good
-	RefuseDraining                              // 0x88, 0x03: 0x8B is not legal in CONNACK
-	RefuseNotAuthorized                         // 0x87, 0x05: unknown device, wrong certificate
-	RefuseBadCredentials                        // 0x86, 0x04: user name or password missing or wrong
-	RefuseBanned                                // 0x8A, 0x05: blocked by an operator
-	RefuseClientID                              // 0x85, 0x02: client identifier not allowed
-	RefuseUnsupportedVersion                    // 0x84, 0x01: sent in 3.x form when the version is unknown
-	RefuseMalformed                             // 0x81
-	RefuseProtocolError                         // 0x82
-	RefuseTooLarge                              // 0x95
-	RefuseBadAuthMethod                         // 0x8C: enhanced authentication not supported (5.0 [MQTT-4.12.0-1])
-	RefuseWillTopic                             // 0x90: will topic not valid
+	// No permitted node answers, or the gateway is not ready. For an application, it can also mean that its session
+	// cannot be stored.
+	RefuseServerUnavailable Refusal = iota + 1
+	// The gateway is full of devices or applications, or the registry says "later".
+	RefuseBusy
+	// An application exceeds a [limit](docs/tasks/applications.md) on applications or brokers.
+	RefuseQuota
+	// A rate limit applies.
+	RefuseConnectRate
+	// The client belongs elsewhere for now.
+	RefuseUseAnotherServer
+	// The client belongs elsewhere for good.
+	RefuseServerMoved
+	// The gateway is stopping, and the client should retry. MQTT does not allow 0x8B in a CONNACK.
+	RefuseDraining
+	// The policy, a rule or the registry refuses the device. For an application, the listener's `users` lacks its name,
+	// or the broker in the cause refused it.
+	RefuseNotAuthorized
+	// The user name or password is missing or wrong. Check them, and the access rules of the broker in the cause.
+	RefuseBadCredentials
+	// An operator blocked the client, or a broker banned the application. Use `turnout device unblock`, or see the
+	// broker's log.
+	RefuseBanned
+	// The client identifier is not allowed, or the device key is too long.
+	RefuseClientID
+	// The protocol version is not supported. An unknown version gets the answer of MQTT 3.
+	RefuseUnsupportedVersion
+	// The CONNECT is malformed.
+	RefuseMalformed
+	// The CONNECT breaks a rule of MQTT.
+	RefuseProtocolError
+	// The CONNECT is too large.
+	RefuseTooLarge
+	// An application asks for enhanced authentication, which is not supported [MQTT-4.12.0-1].
+	RefuseBadAuthMethod
+	// The will topic is not valid.
+	RefuseWillTopic
 
 	refusalEnd
 )

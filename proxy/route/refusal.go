@@ -5,20 +5,37 @@ type Refusal string
 
 // The reasons. The empty Refusal means that the CONNECT is routed.
 const (
-	Routed        Refusal = ""
-	Blocked       Refusal = "blocked"        // an operator blocked the device
-	RuleRefuses   Refusal = "rule"           // a routing rule refuses the device
-	UnknownDevice Refusal = "unknown_device" // the device has no cluster, and the policy refuses unknown devices
-	NoCluster     Refusal = "no_cluster"     // the record or the policy leads to a cluster that does not exist, or there is none to choose
-	NoNode        Refusal = "no_node"        // the cluster has no node with an address
-	PinGone       Refusal = "pin_gone"       // the device is strictly pinned to a node that has left the cluster or has no address
-	NotReady      Refusal = "not_ready"      // the tables hold no settings yet, or have not caught up since the start
-	KeyTooLong    Refusal = "key_too_long"   // the device is unknown, and its key would be longer than fsm.MaxKeyBytes
+	Routed Refusal = ""
+	// An operator blocked the device. Use `turnout device unblock`.
+	Blocked Refusal = "blocked"
+	// A [routing rule](docs/tasks/rules.md) refuses the device. `turnout device route` names the rule.
+	RuleRefuses Refusal = "rule"
+	// No record names a cluster for the device, and the [policy](docs/tasks/devices.md) refuses unknown devices. Use
+	// `turnout device assign`.
+	UnknownDevice Refusal = "unknown_device"
+	// The cluster of the device was removed, or there is none for new devices. Use `turnout device route`,
+	// `turnout policy show`.
+	NoCluster Refusal = "no_cluster"
+	// The cluster has no node with an address. Use `turnout cluster node list`, `turnout device pin`.
+	NoNode Refusal = "no_node"
+	// The device is strictly pinned to a node that has left the cluster or has no address. Use
+	// `turnout cluster node list`, `turnout device pin`.
+	PinGone Refusal = "pin_gone"
+	// The gateway has not caught up with the others since its start, or is [detached](docs/tasks/gateways.md). Wait;
+	// see [alarms](docs/reference/health.md#alarms) if it stays so.
+	NotReady Refusal = "not_ready"
+	// The device is unknown, and its key would be longer than 256 bytes. Use a shorter client identifier, or another
+	// [identity](docs/tasks/devices.md).
+	KeyTooLong Refusal = "key_too_long"
 
-	// Of the policy ask.
-	RegistryRefused Refusal = "registry_refused" // the operator's registry refuses the device
-	RegistryLater   Refusal = "registry_later"   // the registry wants to be asked again later
-	RegistryFailed  Refusal = "registry_failed"  // the registry did not answer
+	// Your [registry](docs/tasks/registry.md) refuses the device, and the cause has its text. Change the device's entry
+	// there.
+	RegistryRefused Refusal = "registry_refused"
+	// Your registry refuses the device for now, and the cause has its text.
+	RegistryLater Refusal = "registry_later"
+	// The device is unknown, and the registry did not say where it belongs. Follow the cause; see
+	// [TurnoutRegistry](docs/alerts.md#turnoutregistry).
+	RegistryFailed Refusal = "registry_failed"
 )
 
 // Refusals lists all reasons.

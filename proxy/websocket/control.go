@@ -12,13 +12,22 @@ const mostHeld = 64 << 10
 
 // Reasons of a *Violation, as labels of metrics.
 const (
-	ReasonText         = "ws_text"         // a text frame [MQTT-6.0.0-1]
-	ReasonUnmasked     = "ws_unmasked"     // RFC 6455 §5.1
-	ReasonReserved     = "ws_reserved"     // reserved bits, as of compressed frames, or a reserved opcode (§5.2)
-	ReasonOversized    = "ws_oversized"    // a frame longer than Options.MaxFrame
-	ReasonControl      = "ws_control"      // a control frame that is fragmented or longer than 125 bytes (§5.5)
-	ReasonContinuation = "ws_continuation" // a continuation of nothing, or a new message inside of another (§5.4)
-	ReasonFlood        = "ws_flood"        // very many frames without payload at once
+	// The WebSocket client sent a text frame [MQTT-6.0.0-1]. Update its library.
+	ReasonText = "ws_text"
+	// The WebSocket client sent an unmasked frame (RFC 6455 §5.1). Update its library.
+	ReasonUnmasked = "ws_unmasked"
+	// The WebSocket client sent reserved bits, as of compressed frames, or a reserved opcode (§5.2). Update its
+	// library.
+	ReasonReserved = "ws_reserved"
+	// The WebSocket client sent a frame above the size limit. Update its library.
+	ReasonOversized = "ws_oversized"
+	// The WebSocket client sent a control frame that is fragmented or longer than 125 bytes (§5.5). Update its library.
+	ReasonControl = "ws_control"
+	// The WebSocket client sent a continuation of nothing, or a new message inside of another (§5.4). Update its
+	// library.
+	ReasonContinuation = "ws_continuation"
+	// The WebSocket client sent very many frames without payload at once. Update its library.
+	ReasonFlood = "ws_flood"
 )
 
 // Violation is what a peer sent against the rules. The connection is of no more use.

@@ -41,11 +41,16 @@ type Options struct {
 
 // Reasons of a *Refused, as labels of metrics.
 const (
-	ReasonRequest  = "ws_request"  // not the head of a WebSocket handshake, or too long
-	ReasonPath     = "ws_path"     // another path
-	ReasonOrigin   = "ws_origin"   // an origin that is not let in
-	ReasonVersion  = "ws_version"  // no version, or another than 13
-	ReasonProtocol = "ws_protocol" // none of the subprotocols of MQTT
+	// The request is no WebSocket handshake, or is too long.
+	ReasonRequest = "ws_request"
+	// The client asks for another path than `websocket_path`.
+	ReasonPath = "ws_path"
+	// `websocket_origins` does not list the client's origin.
+	ReasonOrigin = "ws_origin"
+	// The client does not ask for WebSocket version 13.
+	ReasonVersion = "ws_version"
+	// The client offers none of MQTT's subprotocols.
+	ReasonProtocol = "ws_protocol"
 )
 
 // Refused is a handshake that did not succeed.

@@ -15,48 +15,100 @@ type kind struct{ code, severity string }
 
 // The kinds of findings about a change.
 var (
-	sessionsLeft         = kind{"sessions_left", client.SeverityLoss}
-	sessionsAbandoned    = kind{"sessions_abandoned", client.SeverityLoss}
-	sessionsWaiting      = kind{"sessions_waiting", client.SeverityLoss}
-	sessionsUnplaced     = kind{"sessions_unplaced", client.SeverityUnknown}
-	sessionsUntracked    = kind{"sessions_untracked", client.SeverityWarning}
+	// Devices go to another broker, and their sessions do not follow.
+	sessionsLeft = kind{"sessions_left", client.SeverityLoss}
+	// The change is blocked, because it would forget a broker, or stop carrying from it, while [carried
+	// sessions](docs/tasks/carrying.md) wait there. Drain or move first, and wait until the broker is safe to stop.
+	sessionsAbandoned = kind{"sessions_abandoned", client.SeverityLoss}
+	// A removed EMQX node has sessions of devices. Other nodes can take them over only while it runs. In a stop check,
+	// the broker has persistent sessions of devices that have not connected to another broker yet.
+	sessionsWaiting = kind{"sessions_waiting", client.SeverityLoss}
+	// Imported devices have not connected yet, so no gateway knows whether they have a session, or where.
+	sessionsUnplaced = kind{"sessions_unplaced", client.SeverityUnknown}
+	// A deleted record or a renamed node makes the tables forget a session, so later changes overlook it.
+	sessionsUntracked = kind{"sessions_untracked", client.SeverityWarning}
+	// The gateways have not seen all subscriptions.
 	subscriptionsUnknown = kind{"subscriptions_unknown", client.SeverityUnknown}
-	retainedLeft         = kind{"retained_left", client.SeverityLoss}
-	retainedEarly        = kind{"retained_early", client.SeverityWarning}
-	channelFails         = kind{"channel_fails", client.SeverityLoss}
-	channelUntested      = kind{"channel_untested", client.SeverityUnknown}
-	groupTopics          = kind{"group_topics", client.SeverityLoss}
-	groupTopicsUnknown   = kind{"group_topics_unknown", client.SeverityUnknown}
-	sharingEnds          = kind{"sharing_ends", client.SeverityLoss}
-	sharingLeft          = kind{"sharing_left", client.SeverityUnknown}
-	sharingDevices       = kind{"sharing_devices", client.SeverityWarning}
-	sharingEverything    = kind{"sharing_everything", client.SeverityWarning}
-	tenantsJoined        = kind{"tenants_joined", client.SeverityWarning}
-	devicesRefused       = kind{"devices_refused", client.SeverityLoss}
-	devicesStranded      = kind{"devices_stranded", client.SeverityLoss}
-	destinationUnknown   = kind{"destination_unknown", client.SeverityUnknown}
-	protocolLacking      = kind{"protocol_lacking", client.SeverityUnknown}
-	brokerReplaced       = kind{"broker_replaced", client.SeverityUnknown}
-	pinLocksOut          = kind{"pin_locks_out", client.SeverityLoss}
-	pinsLost             = kind{"pins_lost", client.SeverityWarning}
-	pinsHold             = kind{"pins_hold", client.SeverityWarning}
-	applicationQueue     = kind{"application_queue", client.SeverityLoss}
-	applicationSession   = kind{"application_session", client.SeverityLoss}
-	applicationAway      = kind{"application_away", client.SeverityLoss}
-	applicationAwaited   = kind{"application_awaited", client.SeverityWarning}
-	applicationOrder     = kind{"application_order", client.SeverityWarning}
-	applicationReach     = kind{"application_reach", client.SeverityLoss}
-	standbySplit         = kind{"standby_split", client.SeverityWarning}
-	standbyQuorum        = kind{"standby_needs_quorum", client.SeverityWarning}
-	gatewaysSilent       = kind{"gateways_silent", client.SeverityUnknown}
+	// No channel copies the retained messages, or a removed broker has some that were not copied.
+	retainedLeft = kind{"retained_left", client.SeverityLoss}
+	// Keys without a record get another home than the broker with their retained messages. Only [values that a gateway
+	// remembers](docs/reference/refusals.md#flagged-messages) count, if it answers within 0.3 s.
+	retainedEarly = kind{"retained_early", client.SeverityWarning}
+	// The channel that should copy the retained messages does not work.
+	channelFails = kind{"channel_fails", client.SeverityLoss}
+	// A broker did not answer, so its channel could not be tested.
+	channelUntested = kind{"channel_untested", client.SeverityUnknown}
+	// Devices subscribe to topics without their key, and such messages do not reach their new cluster, or [go to
+	// another broker](docs/tasks/applications.md). Filters that a running shared topic covers in both clusters do not
+	// count, unless they can match a device topic. In a stop check, settings still send such messages to the broker.
+	groupTopics = kind{"group_topics", client.SeverityLoss}
+	// The gateways have not seen all subscriptions, so they cannot rule out `group_topics`.
+	groupTopicsUnknown = kind{"group_topics_unknown", client.SeverityUnknown}
+	// A shared topic is removed or loses clusters, and no other one covers its filter there.
+	sharingEnds = kind{"sharing_ends", client.SeverityLoss}
+	// Devices leave the clusters of a shared topic. All of them count, because the gateways do not know where they
+	// publish.
+	sharingLeft = kind{"sharing_left", client.SeverityUnknown}
+	// A new shared filter ends in `#` and includes device topics, which cross only to the broker of their device.
+	sharingDevices = kind{"sharing_devices", client.SeverityWarning}
+	// A shared filter has only wildcards, so every broker carries all traffic that it matches.
+	sharingEverything = kind{"sharing_everything", client.SeverityWarning}
+	// A shared topic joins brokers that routing rules keep apart by more than the device key.
+	tenantsJoined = kind{"tenants_joined", client.SeverityWarning}
+	// A rule, the policy or a cluster without nodes will refuse devices.
+	devicesRefused = kind{"devices_refused", client.SeverityLoss}
+	// Devices stay connected to a broker that the tables forget.
+	devicesStranded = kind{"devices_stranded", client.SeverityLoss}
+	// The way of devices depends on how they connect or on a registry, or empty gateways cannot tell what changed after
+	// a backup.
+	destinationUnknown = kind{"destination_unknown", client.SeverityUnknown}
+	// A dry run finds that devices go from a cluster with MQTT 5 to one without. It sends the target a CONNECT without
+	// credentials.
+	protocolLacking = kind{"protocol_lacking", client.SeverityUnknown}
+	// A new address or management URL may lead to other brokers than those with the sessions of devices and absent
+	// applications, or nodes are newly said to share sessions.
+	brokerReplaced = kind{"broker_replaced", client.SeverityUnknown}
+	// The change is blocked, because it would remove the node of a strict pin. Pin the devices elsewhere.
+	pinLocksOut = kind{"pin_locks_out", client.SeverityLoss}
+	// Devices lose their pin.
+	pinsLost = kind{"pins_lost", client.SeverityWarning}
+	// A pin keeps devices on a node that is draining or is to be stopped.
+	pinsHold = kind{"pins_hold", client.SeverityWarning}
+	// The change is blocked, because it would forget a broker at which a persistent application is absent or behind. If
+	// it is connected and the broker is down, the finding is only `unknown`. Let the application catch up, or remove
+	// it. Removing an application gives up what waits for it, and what is on its way to a member of a `$share` group.
+	// That does not block. In a stop check, an application is absent, or has not acknowledged all messages of the
+	// broker.
+	applicationQueue = kind{"application_queue", client.SeverityLoss}
+	// An EMQX node that is to be removed or stopped has the session of an application. Other nodes can take it over
+	// only while it runs.
+	applicationSession = kind{"application_session", client.SeverityLoss}
+	// Devices go to a broker that lacks the subscriptions of an absent application.
+	applicationAway = kind{"application_away", client.SeverityLoss}
+	// The move [waits for an application](docs/tasks/applications.md).
+	applicationAwaited = kind{"application_awaited", client.SeverityWarning}
+	// An absent application may get a device's messages in another order.
+	applicationOrder = kind{"application_order", client.SeverityWarning}
+	// Present or new devices go to a cluster that an application's listener does not list, or that it cannot use.
+	applicationReach = kind{"application_reach", client.SeverityLoss}
+	// A network partition can cause a [failover](docs/tasks/failover.md).
+	standbySplit = kind{"standby_split", client.SeverityWarning}
+	// The loss of one zone would prevent a failover.
+	standbyQuorum = kind{"standby_needs_quorum", client.SeverityWarning}
+	// A running gateway did not answer, so nobody knows what depends on it.
+	gatewaysSilent = kind{"gateways_silent", client.SeverityUnknown}
 )
 
 // The kinds that only a stop check has.
 var (
-	devicesConnected   = kind{"devices_connected", client.SeverityLoss}
-	devicesExpected    = kind{"devices_expected", client.SeverityWarning}
+	// In a stop check, devices are still connected to the broker.
+	devicesConnected = kind{"devices_connected", client.SeverityLoss}
+	// In a stop check, records, rules or settings still send devices to the broker.
+	devicesExpected = kind{"devices_expected", client.SeverityWarning}
+	// A cluster is not sticky or is full, so its devices cannot be counted.
 	sessionsUnrecorded = kind{"sessions_unrecorded", client.SeverityUnknown}
-	retainedWaiting    = kind{"retained_waiting", client.SeverityUnknown}
+	// In a stop check, devices may have retained messages at the broker, also after a copy that failed.
+	retainedWaiting = kind{"retained_waiting", client.SeverityUnknown}
 )
 
 const maxExamples = 5

@@ -45,11 +45,12 @@ func NewExpiry(t *fsm.Tables, p Proposer, log *slog.Logger, r prometheus.Registe
 	e := &Expiry{
 		tables: t, proposer: p, log: log, day: t.Topology().Day, elapsed: func() time.Duration { return time.Since(start) },
 		expired: prometheus.NewCounter(prometheus.CounterOpts{
-			Namespace: "turnout", Name: "expired_bindings_total", Help: "Bindings that this gateway, as the leader, removed because their devices had no session for too long.",
+			Namespace: "turnout", Name: "expired_bindings_total",
+			Help: "Bindings that this gateway deleted as leader because no connection had confirmed them.",
 		}),
 	}
 	day := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Namespace: "turnout", Name: "day", Help: "The replicated day that expiry counts by.",
+		Namespace: "turnout", Name: "day", Help: "The replicated day that expiry uses.",
 	}, func() float64 { return float64(t.Topology().Day) })
 	for _, c := range []prometheus.Collector{e.expired, day} {
 		if err := r.Register(c); err != nil {

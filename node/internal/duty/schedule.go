@@ -23,9 +23,13 @@ import (
 
 // BackupConfig makes the leader write backups of the tables. All gateways should have the same Dir, on shared storage.
 type BackupConfig struct {
-	Dir   string        `yaml:"dir"`   // must exist; empty: no backups
-	Every time.Duration `yaml:"every"` // the interval between two backups
-	Keep  int           `yaml:"keep"`  // how many backups of this cluster of gateways to keep
+	// Existing directory that the gateway [may write](docs/tasks/backup.md), which `config check` tests. Without it, no
+	// backups are scheduled.
+	Dir string `yaml:"dir"`
+	// Time between two backups, `1m` to `720h`.
+	Every time.Duration `yaml:"every"`
+	// Number of backups to keep, 1 to 10000. Older ones are deleted after a newer one is complete and verified.
+	Keep int `yaml:"keep"`
 }
 
 // Bounds of BackupConfig.
@@ -160,10 +164,12 @@ func NewBackups(o BackupOptions, r prometheus.Registerer) (*Backups, error) {
 	b := &Backups{
 		BackupOptions: o, now: time.Now, sleep: sleep.For, remove: os.Remove,
 		success: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "turnout_backup_last_success_timestamp_seconds", Help: "Time of the last scheduled backup that this gateway wrote or found as the leader, by the clock of the gateway that wrote it; 0 means never.",
+			Name: "turnout_backup_last_success_timestamp_seconds",
+			Help: "Time of the last scheduled backup that this gateway wrote or found as leader; 0: never. Use the " +
+				"maximum over all gateways.",
 		}),
 		failures: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "turnout_backup_failures_total", Help: "Scheduled backups that failed, or after which old backups could not be deleted.",
+			Name: "turnout_backup_failures_total", Help: "Failed scheduled backups, and failed deletions of old ones.",
 		}),
 	}
 	return b, errors.Join(r.Register(b.success), r.Register(b.failures))

@@ -4,9 +4,10 @@ import "github.com/prometheus/client_golang/prometheus"
 
 var (
 	messagesDesc = prometheus.NewDesc("turnout_shared_topic_messages_total",
-		"Messages of the shared topics that this gateway carries.", []string{"filter", "event"}, nil)
+		"Messages received from members, copies sent to them, copies that they missed, and messages that "+
+			"they dropped before a gateway fetched them. The last two continue at the next gateway.", []string{"filter", "event"}, nil)
 	membersDesc = prometheus.NewDesc("turnout_shared_topic_members",
-		"Brokers of the shared topics that this gateway carries.", []string{"filter", "state"}, nil)
+		"Brokers of the topic: working or missing. Only the gateway that forwards a topic has its series.", []string{"filter", "state"}, nil)
 )
 
 // Describe implements prometheus.Collector.

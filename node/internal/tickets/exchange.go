@@ -54,7 +54,7 @@ func (e *Exchange) Register(mux rpc.Mux, metrics prometheus.Registerer) error {
 		keysCall.Serve(mux, e.answerKeys)
 	}
 	return metrics.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "turnout_tls_ticket_keys", Help: "Keys for TLS session tickets that this gateway knows.",
+		Name: "turnout_tls_ticket_keys", Help: "Keys for session tickets that this gateway knows.",
 	}, func() float64 { return float64(len(e.Keys.listIDs())) }))
 }
 

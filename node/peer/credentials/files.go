@@ -11,10 +11,13 @@ import (
 // Files names the files for the peer port: all three or none. The certificate must carry the DNS names [RoleName] and <name>.[RoleName], with the name
 // of the gateway in lower case, and be good for client and server authentication.
 type Files struct {
+	// The certificate and its chain, in PEM.
 	CertFile string `yaml:"cert_file"`
-	KeyFile  string `yaml:"key_file"`
-	CAFile   string `yaml:"ca_file"`
-	// SharedCertificate accepts certificates that name no gateway, here and from others. Anyone who has one can pose as any gateway.
+	// The private key in PEM, without a passphrase.
+	KeyFile string `yaml:"key_file"`
+	// The CAs of the other gateways' certificates, in PEM.
+	CAFile string `yaml:"ca_file"`
+	// Accept certificates that contain only `peer.turnout`. Anybody who has such a certificate can pose as any gateway.
 	SharedCertificate bool `yaml:"shared_certificate"`
 }
 

@@ -16,9 +16,9 @@ import (
 
 // Config is the part of the configuration file under "upstream".
 type Config struct {
-	// Allow lists the networks (CIDR) that management URLs, channel URLs, the registry and probed nodes may resolve to.
-	// Empty allows every unicast address but loopback, which is allowed only when a listed network contains it. Some
-	// addresses are refused whatever is listed; see [Guard].
+	// Networks that management URLs, channel URLs, node probes and requests to the [registry](docs/tasks/registry.md)
+	// may reach. Link-local and metadata addresses are never allowed, loopback only if listed. Does not restrict where
+	// devices are relayed to. If unset, every unicast address except loopback is allowed.
 	Allow []string `yaml:"allow"`
 }
 
