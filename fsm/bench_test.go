@@ -20,7 +20,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// devices is how many devices the benchmarks work with: -fsm.devices=10000000 for the figures in docs/reference/benchmarks.md.
+// devices is how many devices the benchmarks work with: -fsm.devices=10000000 for the figures in docs/development/benchmarks.md.
 var devices = flag.Int("fsm.devices", 1_000_000, "number of devices in the benchmarks of the tables")
 
 // fleetKey is 24 bytes that come in no order, like the serial numbers of a real fleet.

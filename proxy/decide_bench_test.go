@@ -19,7 +19,7 @@ import (
 	"github.com/turnout-mqtt/turnout/test/harness/tables"
 )
 
-// benchDevices is how many devices BenchmarkDecide routes: -fsm.devices=10000000 for the figures in docs/reference/benchmarks.md.
+// benchDevices is how many devices BenchmarkDecide routes: -fsm.devices=10000000 for the figures in docs/development/benchmarks.md.
 var benchDevices = flag.Int("fsm.devices", 1_000_000, "number of device records in BenchmarkDecide")
 
 const benchKeyBytes = 24

@@ -1,5 +1,5 @@
 // Command turnout-bench measures MQTT proxies and brokers: `turnout-bench load` is a load generator, `turnout-bench broker` a fake
-// broker to stand behind the proxy that is measured. docs/reference/turnout-bench.md says how to use them.
+// broker to stand behind the proxy that is measured. docs/development/turnout-bench.md says how to use them.
 //
 // Both are made to cost as little as possible, because on a small machine they share the cores with the proxy and every microsecond of
 // theirs dilutes a comparison. A loop (poll.go) is one goroutine around epoll, level-triggered, with system calls that the scheduler does

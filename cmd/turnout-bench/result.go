@@ -15,7 +15,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// result is what a run prints and writes. docs/reference/turnout-bench.md describes the fields.
+// result is what a run prints and writes. docs/development/turnout-bench.md describes the fields.
 type result struct {
 	Release         string            `json:"release"`
 	Started         time.Time         `json:"started"`

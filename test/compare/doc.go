@@ -1,4 +1,4 @@
-// Command compare measures Turnout beside HAProxy and prints the tables of docs/reference/benchmarks.md. `make compare` builds what it needs and runs
+// Command compare measures Turnout beside HAProxy and prints the tables of docs/development/benchmarks.md. `make compare` builds what it needs and runs
 // it from the root of the repository.
 //
 // Everything is a process of its own, on loopback, with ports found free: the proxy that is measured, turnout-bench as generator, and

@@ -100,7 +100,7 @@ func TestEveryPage(t *testing.T) {
 	}
 }
 
-// logTransfer says how much the first view loads, with the answers of the API. docs/reference/benchmarks.md has the figure.
+// logTransfer says how much the first view loads, with the answers of the API. docs/development/benchmarks.md has the figure.
 func (b *browser) logTransfer() {
 	b.t.Helper()
 	loaded, err := chromedp.Run(b.ctx, chromedp.Evaluate[map[string]int](`[...performance.getEntriesByType('navigation'), ...performance.getEntriesByType('resource')].reduce((sum, e) => {

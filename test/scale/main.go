@@ -1,6 +1,6 @@
 // Command scale takes gateway processes with very many sessions through a move, an upgrade, a restart and the loss of a
 // gateway. It judges by what devices, brokers and a webhook receiver see. It needs Linux and a turnout that was built
-// with the tag "scale"; `make scale` runs it. docs/reference/scale.md has method and results.
+// with the tag "scale"; `make scale` runs it. docs/development/benchmarks.md has method and results.
 package main
 
 import (
