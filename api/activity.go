@@ -32,12 +32,20 @@ type RankingQuery struct {
 const minRankingWindow = 100 * time.Millisecond
 
 func (a *API) registerActivity() {
-	register(a, RoleRead, get("rank-sessions", "/v1/sessions:top",
-		"Rank the live sessions of all gateways by traffic"), a.rankSessions)
+	rankOp := get("rank-sessions", "/v1/sessions:top",
+		"Rank the live connections of all gateways by traffic")
+	rankOp.Description = "Each gateway reads its counters at both ends of the window, which takes about 8 bytes per " +
+		"connection. It runs eight measurements at a time, and further ones wait. A gateway is named in " +
+		"`missing` during a hand-over, or if it has not answered 5 s after the window."
+	register(a, RoleRead, rankOp, a.rankSessions)
 	register(a, RoleRead, get("list-offenders", "/v1/devices:offenders",
 		"List the devices above their limits, the worst first"), a.listOffenders)
-	register(a, RoleRead, get("find-presence", "/v1/devices:presence",
-		"Find out which of several devices are connected"), a.findPresence)
+	findOp := get("find-presence", "/v1/devices:presence",
+		"Find out which of several devices are connected")
+	findOp.Description = "Percent-encode the array of keys, and keep the URL under 15 KB. A device is `connected`, " +
+		"`offline`, or `unknown` if a gateway did not answer. `cluster` and `node` are those of its " +
+		"newest connection."
+	register(a, RoleRead, findOp, a.findPresence)
 }
 
 type rankSessionsInput struct {
@@ -45,7 +53,7 @@ type rankSessionsInput struct {
 	Node    string `query:"node" doc:"Name of the node; needs cluster"`
 	Gateway string `query:"gateway" doc:"Id of the gateway"`
 	By      string `query:"by" enum:"both,from_device,to_device" default:"both" doc:"Direction that decides the rank"`
-	Window  string `query:"window" default:"2s" doc:"How long to measure, 100ms to 20s. 0s ranks by the bytes since each session began"`
+	Window  string `query:"window" default:"2s" doc:"How long to measure, 100ms to 20s. 0s ranks by the bytes since each connection began"`
 	Limit   int    `query:"limit" minimum:"1" maximum:"1000" default:"20" doc:"Length of the ranking"`
 	Count   string `query:"count" enum:"bytes,messages,connects" doc:"What traffic counts; left out: bytes. connects ranks devices, whose items have only key, client_id, cluster, remote and since of the last connect"`
 }

@@ -28,7 +28,12 @@ type ConnectionQuery struct {
 }
 
 func (a *API) registerConnections() {
-	register(a, RoleRead, get("list-connections", "/v1/connections", "List which devices were refused, connected or left, and why, as all gateways remember it"), a.listConnections)
+	listOp := get("list-connections", "/v1/connections",
+		"List which devices were refused, connected or left, and why, as all gateways remember it")
+	listOp.Description = "The newest entry comes first. With `since`, the counts of repeated connects and ends are " +
+		"interpolated between the first and the last. Gateways that do not answer within 2 s are named in" +
+		" `missing`."
+	register(a, RoleRead, listOp, a.listConnections)
 	register(a, RoleRead, get("count-connections", "/v1/connections:count", "Count the same by one field, for example by reason"), a.countConnections)
 }
 

@@ -48,7 +48,7 @@ const (
 
 func (a *API) registerEvents() {
 	op := get("follow-events", eventsPath, "Follow what happens at all gateways, as server-sent events")
-	op.Description = "The data of each event is an Event in JSON. An event of type missed tells how many events a slow reader did not get."
+	op.Description = eventsDescription
 	op.Responses = map[string]*huma.Response{"200": {
 		Description: "Server-sent events",
 		Content:     map[string]*huma.MediaType{eventStream: {Schema: a.huma.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[client.Event](), true, "")}},
@@ -57,7 +57,7 @@ func (a *API) registerEvents() {
 }
 
 type followEventsInput struct {
-	Type        string `query:"type" doc:"Types, separated by commas: refused, connected, ended, change, node, alarm, gateway" example:"refused,alarm"`
+	Type        string `query:"type" doc:"Types, separated by commas: refused, connected, ended, change, node, cluster, alarm, gateway" example:"refused,alarm"`
 	Device      string `query:"device" doc:"Device key or client identifier"`
 	Reason      string `query:"reason"`
 	Username    string `query:"username"`
@@ -175,3 +175,21 @@ func sendEvents(w http.ResponseWriter, events []client.Event, position string) e
 	}
 	return http.NewResponseController(w).Flush()
 }
+
+const eventsDescription = "The data of each server-sent event is an Event in JSON, of one of these types:\n\n" +
+	"- `refused`, `connected` and `ended` have the fields of `/v1/connections`.\n" +
+	"- `change` has an item of `/v1/changes`. A change of many devices may come several times as it " +
+	"grows.\n" +
+	"- `node` has the `state` `added`, `removed`, `up`, `down`, `suspect`, `evacuating`, `draining` " +
+	"or `undrained`. `failing` and `serving` say whether one `gateway` can use the node.\n" +
+	"- `cluster` says that the devices went to the `standby`, or are `back`.\n" +
+	"- `alarm` is `on` or `off`, with its name in `reason` and its text in `cause`.\n" +
+	"- `gateway` says that one has `joined` or `left`, is `missing`, or is `back`.\n" +
+	"- `missed` says that events are lost. `count`, if known, is their number before filtering.\n\n" +
+	"`missed` and a gateway's `missing` and `back` pass every filter. There is no order between " +
+	"gateways. To resume at any gateway, send the last `id` as `Last-Event-ID`; events may then " +
+	"repeat. A gateway keeps its last 65,536 events or 16 MiB while a stream is open, and for 5 " +
+	"minutes longer.\n\n" +
+	"A gateway serves 64 streams, apart from its other request limits, and answers 503 to more. A " +
+	"stream sends at least a comment every 15 s. It ends when the reader takes nothing for a minute, " +
+	"its token is revoked, or the gateway stops."

@@ -14,7 +14,7 @@ type FleetHealth interface {
 }
 
 func (a *API) registerFleetHealth() {
-	register(a, RoleRead, get("get-fleet-health", "/v1/health", "Get one verdict on all gateways and broker clusters"),
+	register(a, RoleRead, get("get-fleet-health", "/v1/health", "Get the health of all gateways and clusters"),
 		func(ctx context.Context, _ *struct{}) (*answer[client.FleetHealth], error) {
 			if a.opts.FleetHealth == nil {
 				return nil, ErrUnreachable

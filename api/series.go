@@ -20,7 +20,16 @@ const (
 )
 
 func (a *API) registerSeries() {
-	register(a, RoleRead, get("list-series", "/v1/series", "Show the recent history of sessions, connects, CONNACK times, traffic, CPU, memory and replication lag of all gateways"), a.listSeries)
+	listOp := get("list-series", "/v1/series",
+		"Show the recent history of connections, connects, CONNACK times, traffic, CPU, memory and replication lag of all gateways")
+	listOp.Description = "`sessions` counts the connections at the end of a step; the clusters with the highest peaks have" +
+		" a series each. `connack_time` is the seconds from accept to a successful CONNACK. `messages` " +
+		"counts PUBLISH packets, and `bytes` covers all packets. `cpu` is in cores, `memory` in bytes " +
+		"without mapped files, and `lag` in log entries.\n\n" +
+		"The values of the gateways are summed, but `lag` is their maximum and `connack_time` covers all " +
+		"connects. Gateways that do not answer within 2 s are named in `missing`. The history takes about" +
+		" 0.5 MB of memory on each gateway, or 10 MB with 1,024 clusters."
+	register(a, RoleRead, listOp, a.listSeries)
 }
 
 type listSeriesInput struct {

@@ -10,13 +10,23 @@ import (
 
 func (a *API) registerSessions() {
 	const device = "/v1/devices/{key}/session"
-	register(a, RoleRead, get("list-sessions", "/v1/sessions", "List the live sessions of all gateways page by page, optionally filtered by cluster, node, gateway or device"), a.listSessions)
-	register(a, RoleRead, get("count-sessions", "/v1/sessions:count", "Count the live sessions of each gateway and each node"), a.countSessions)
-	register(a, RoleRead, get("find-session", device, "Find the live sessions of a device on all gateways; there may be several if devices share a key"), a.findSession)
-	register(a, RoleOperate, op("close-device-session", http.MethodDelete, device, "Close the live sessions of a device; the device can reconnect"), a.closeDeviceSession)
-	register(a, RoleOperate, op("close-session", http.MethodDelete, "/v1/sessions/{session}", "Close one session; its device can reconnect"), a.closeSession)
+	listOp := get("list-sessions", "/v1/sessions",
+		"List the live connections of all gateways page by page, optionally filtered by cluster, node, gateway or device")
+	listOp.Description = "Connections are ordered by gateway. A page can be short or empty and still have a `next_cursor`." +
+		" Gateways that do not answer within 2 s are named in `missing`."
+	register(a, RoleRead, listOp, a.listSessions)
+	countOp := get("count-sessions", "/v1/sessions:count",
+		"Count the live connections of each gateway and each node")
+	countOp.Description = "Gateways that do not answer within 1 s are named in `missing`."
+	register(a, RoleRead, countOp, a.countSessions)
+	register(a, RoleRead, get("find-session", device, "Find the live connections of a device on all gateways; there may be several if devices share a key"), a.findSession)
+	closeOp := op("close-device-session", http.MethodDelete, device,
+		"Close the live connections of a device; the device can reconnect")
+	closeOp.Description = "While closing is stopped, the answer is 409 `closing_stopped`."
+	register(a, RoleOperate, closeOp, a.closeDeviceSession)
+	register(a, RoleOperate, op("close-session", http.MethodDelete, "/v1/sessions/{session}", "Close one connection; its device can reconnect"), a.closeSession)
 	register(a, RoleOperate, op("close-duplicates", http.MethodPost, "/v1/sessions:close-duplicates",
-		"Find sessions with the same client identifier and device key at two broker nodes and, unless it is a dry run, close the older ones"), a.closeDuplicates)
+		"Find connections with the same client identifier and device key at two broker nodes and, unless it is a dry run, close the older ones"), a.closeDuplicates)
 }
 
 type listSessionsInput struct {
@@ -109,7 +119,7 @@ func (a *API) closeDeviceSession(ctx context.Context, in *closeDeviceSessionInpu
 }
 
 type closeSessionInput struct {
-	Session string `path:"session" doc:"Id of a session"`
+	Session string `path:"session" doc:"Id of a connection"`
 	ModeParams
 }
 

@@ -40,7 +40,10 @@ const (
 
 func (a *API) registerTrace() {
 	op := get("trace-device", tracePath, "Follow the MQTT packets of one device or application")
-	op.Description = "Each line is a TraceLine, or empty. Passwords and authentication data never appear."
+	op.Description = "Each line is a TraceLine, or empty. If the last one is not of the kind `end`, the stream broke " +
+		"off. Passwords and authentication data never appear: the gateway that has the connection removes" +
+		" them. Texts are cut at 1 KiB, and a topic beyond 8 KiB is left out. A trace follows up to 32 " +
+		"connections of the key on each gateway."
 	op.Metadata = map[string]any{leavesAudit: true}
 	schema := a.huma.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[client.TraceLine](), true, "")
 	op.Responses = map[string]*huma.Response{

@@ -25,11 +25,11 @@ type RankingQuery struct {
 
 // SessionRanking lists the busiest sessions of the gateways that answered.
 type SessionRanking struct {
-	Items         []RankedSession `json:"items" nullable:"false" doc:"The busiest first, without idle sessions"`
-	WindowSeconds float64         `json:"window_seconds" doc:"Above 0, traffic is per second. With 0, it is the total since the session began"`
-	Sessions      int             `json:"sessions" doc:"Number of sessions that match the filters"`
-	Traffic       float64         `json:"traffic" doc:"Sum for all those sessions, in the chosen direction"`
-	Outdated      []string        `json:"outdated,omitempty" doc:"Ids of the missing gateways whose release cannot rank sessions"`
+	Items         []RankedSession `json:"items" nullable:"false" doc:"The busiest first, without idle connections"`
+	WindowSeconds float64         `json:"window_seconds" doc:"Above 0, traffic is per second. With 0, it is the total since the connection began"`
+	Sessions      int             `json:"sessions" doc:"Number of connections that match the filters"`
+	Traffic       float64         `json:"traffic" doc:"Sum for all those connections, in the chosen direction"`
+	Outdated      []string        `json:"outdated,omitempty" doc:"Ids of the missing gateways whose release cannot rank connections"`
 	Coverage
 }
 
@@ -70,7 +70,7 @@ type PresenceList struct {
 // DevicePresence says whether a device is connected, and where its newest session is.
 type DevicePresence struct {
 	Key     string   `json:"key"`
-	State   string   `json:"state" enum:"connected,offline,unknown" doc:"unknown: no session was found, but a gateway did not answer"`
+	State   string   `json:"state" enum:"connected,offline,unknown" doc:"unknown: no connection was found, but a gateway did not answer"`
 	Cluster string   `json:"cluster,omitempty"`
 	Node    *NodeRef `json:"node,omitempty"`
 }

@@ -8,7 +8,7 @@ import (
 
 // Session is one live session of a device, on whichever gateway.
 type Session struct {
-	ID          string    `json:"id" doc:"Names the session until it ends; opaque"`
+	ID          string    `json:"id" doc:"Names the connection until it ends; opaque"`
 	Key         string    `json:"key" doc:"Device key, empty when the device has none"`
 	ClientID    string    `json:"client_id" doc:"As in CONNECT; what is not UTF-8 is replaced"`
 	Cluster     string    `json:"cluster" doc:"Name of the broker cluster, empty when it is gone"`
@@ -23,8 +23,8 @@ type Session struct {
 	ToDevice    uint64    `json:"to_device" doc:"Bytes to the device since then"`
 
 	Username      string          `json:"username,omitempty" doc:"The first 256 bytes. Without details it may be missing although the device sent one"`
-	Details       *SessionDetails `json:"details,omitempty" doc:"Missing if an older release serves the session, or did so earlier"`
-	Subscriptions *Subscriptions  `json:"subscriptions,omitempty" doc:"Only in answers about one device, for the first 16 sessions"`
+	Details       *SessionDetails `json:"details,omitempty" doc:"Missing if an older release serves the connection, or did so earlier"`
+	Subscriptions *Subscriptions  `json:"subscriptions,omitempty" doc:"Only in answers about one device, for the first 16 connections"`
 }
 
 // SessionDetails are the keep alive and the message counts of a session.
@@ -64,7 +64,7 @@ type SessionPage struct {
 type SessionCounts struct {
 	Sessions int               `json:"sessions" doc:"Sum of all gateways that answered"`
 	Gateways []GatewaySessions `json:"gateways" nullable:"false"`
-	Nodes    []NodeSessions    `json:"nodes" nullable:"false" doc:"Nodes without sessions are missing"`
+	Nodes    []NodeSessions    `json:"nodes" nullable:"false" doc:"Nodes without connections are missing"`
 	Coverage
 }
 
@@ -93,14 +93,14 @@ type SessionQuery struct {
 
 // ClosedSessions is the answer to closing sessions.
 type ClosedSessions struct {
-	Closed int  `json:"closed" doc:"Sessions that were ended, or are about to be when the gateways' budget allows"`
+	Closed int  `json:"closed" doc:"Connections that were ended, or are about to be when the gateways' budget allows"`
 	More   bool `json:"more,omitempty" doc:"There were more than are ended at once, 1000 on each gateway: repeat"`
 	Coverage
 }
 
 // DuplicatesRequest asks for duplicates.
 type DuplicatesRequest struct {
-	DryRun   *bool  `json:"dry_run,omitempty" doc:"false ends the older sessions; otherwise they are only named"`
+	DryRun   *bool  `json:"dry_run,omitempty" doc:"false ends the older connections; otherwise they are only named"`
 	Mode     string `json:"mode,omitempty" doc:"close (the default: the broker publishes the will) or disconnect (it does not)"`
 	Limit    int    `json:"limit,omitempty" doc:"Most pairs to find, 1 to 1000; left out: 100"`
 	AllPairs bool   `json:"all_pairs,omitempty" doc:"true: ignore limit, and find as many pairs as one search can"`
@@ -117,7 +117,7 @@ type Duplicate struct {
 type Duplicates struct {
 	Pairs  []Duplicate `json:"pairs" nullable:"false"`
 	DryRun bool        `json:"dry_run"`
-	Closed int         `json:"closed" doc:"Older sessions that were ended, or are about to be"`
+	Closed int         `json:"closed" doc:"Older connections that were ended, or are about to be"`
 	More   bool        `json:"more" doc:"There may be more pairs than were asked for: repeat"`
 	Coverage
 }
@@ -125,7 +125,7 @@ type Duplicates struct {
 // DrainResult is the answer to the drain of a gateway.
 type DrainResult struct {
 	Gateway string `json:"gateway" doc:"Id of the gateway"`
-	State   string `json:"state" doc:"draining: it is not ready, closes its sessions at its pace, and then its process ends"`
+	State   string `json:"state" doc:"draining: it is not ready, closes its connections at its pace, and then its process ends"`
 	Warning string `json:"warning,omitempty" doc:"Set if the drain costs the quorum"`
 }
 

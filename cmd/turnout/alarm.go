@@ -21,8 +21,22 @@ func (a *app) alarmHistory() *cobra.Command {
 	var q client.AlarmHistoryQuery
 	c := &cobra.Command{
 		Use: "history", Short: "List past and present problems with start, end and cause", Args: cobra.NoArgs,
-		Long: `List alarms, states of broker nodes, lost gateways and times without a leader, the latest first.
-Consequences are listed below their cause. Times are in UTC. turnout status says what to do about present problems.`,
+		Long: `List alarms, unusable or draining nodes, failed discovery, lost gateways and times without a leader, the
+latest first. Consequences are listed below their cause. Times are UTC by each gateway's clock. Gateways
+look once a second, so they can miss a shorter problem.
+
+  still active    "turnout status" says what to do
+  end unknown     its gateway is gone, there is no leader, or a process or leader is less than 90 s old
+  ended between   it ended while no gateway could see it
+  on and off      it came and went; the cause is the last one
+  seen by         who recorded it; a gateway that alone saw no quorum was cut off
+
+Each gateway keeps up to 800 entries for 30 days, in alarm-history in its data directory, and drops the
+oldest ended ones first. Two others keep a copy, which is used if it does not answer. Backups do not contain
+the history. A gateway starts without a damaged history file, and logs a warning.
+
+A problem that returns within two minutes continues its entry. Beyond 20 entries of one problem, the closest
+are joined. A crash can lose the last 5 s, or the last minute of a problem that comes and goes.`,
 		Example: `  turnout alarm history --at 10m
   turnout alarm history --since 168h --cluster west`,
 	}

@@ -20,8 +20,18 @@ func (a *app) changeList() *cobra.Command {
 	var q client.ChangeQuery
 	c := &cobra.Command{
 		Use: "list", Short: "List what operators changed in the tables, the newest change first", Args: cobra.NoArgs,
-		Long: `List what operators changed in the tables, the newest change first. All gateways have the same list of the last 10 000 changes. An import is one
-change, and so is each other change of many devices.`,
+		Long: `List what operators changed in the tables, the newest change first. All gateways keep the same last 10,000
+changes, also across a restore, which adds an entry. The list omits refused requests, those without effect,
+and automatic changes such as bindings and discovery. Of credentials and certificates it only says that they
+changed. The defaults of a new or removed cluster appear only with --output json.
+
+An import or another change of many devices is one entry, with the lowest and highest key. --device lists it
+with "perhaps" if the key is in that range.
+
+--device also lists each move, rebalance and revert that took the device, at the time when somebody started
+it. The new node appears once the device has connected. A record keeps its last four moves. The answer says
+"incomplete" if there were more, if records were removed or have expired, if a restored backup lacks the end
+of a move, or if the move is older than the last 100 and the record has changed since.`,
 		Example: `  turnout change list --since 12h
   turnout change list --by ops --device meter-17`,
 	}

@@ -19,8 +19,11 @@ func (a *app) deviceLog() *cobra.Command {
 	var follow bool
 	c := &cobra.Command{
 		Use: "log KEY", Short: "Show when a device connected, was refused or left, and why, on all gateways", Args: cobra.ExactArgs(1),
-		Long: `Show when a device connected, was refused or left, and why, on all gateways. KEY is the device key or the client identifier. What happened
-several times in the same way is one line, with the number of times and the last one.`,
+		Long: `Show when a device connected, was refused or left, and why, oldest first. KEY is the device key or the
+client identifier. Repeated events share one line, with their number and the last time.
+
+Each gateway keeps up to 16 lines per device in memory, and forgets them in a restart. A device that fails
+before its CONNECT, for example in TLS, appears only in "turnout refusal list".`,
 	}
 	c.Flags().BoolVar(&follow, "follow", false, "go on and print what happens, until Ctrl-C")
 	limits := addLimitFlags(c, "lines", usualLimit)

@@ -20,11 +20,25 @@ func (a *app) deviceTrace() *cobra.Command {
 	p := tracePrinter{app: a}
 	c := &cobra.Command{
 		Use: "trace KEY", Short: "Follow the MQTT packets of one device or application", Args: cobra.ExactArgs(1),
-		Long: `Follow the MQTT packets of one device or application, on all gateways and across reconnects. KEY is the device key,
-or the client identifier of an application. "in" is from the client, "out" is to it. Times are UTC.
+		Long: `Follow the MQTT packets of one device or application, on all gateways and across reconnects. KEY is the
+device key, or the client identifier of an application. "in" is from the client, "out" is to it. Times are
+UTC by each gateway's clock, and lines of different gateways can arrive out of order. An empty topic means
+that the client uses a topic alias. You see only the client's side, not how a carried session is fetched.
+With --output json, each line is one object.
 
-Passwords and authentication data never appear. A trace drops lines rather than slow the client, and says how many.
-With --output json, each line is one object.`,
+Passwords, authentication data and the values of user properties in CONNECT, CONNACK and AUTH never appear.
+Payloads, wills, correlation data and other user property values need --payloads. The audit log records each
+trace, and whether it asked for payloads.
+
+A trace drops lines rather than slow the client, and says how many. Each gateway shows a burst of 200
+packets, then up to 500 a second, and a small sample of a flood; fewer if they are large or you read slowly.
+A "gap" line says what could not be seen, and the trace continues. At most 16 traces run at once, and 4 per
+token and gateway.
+
+The --pcap file hides the same values, so each frame's comment has the original size. Notes and gaps are
+text frames. For a running MQTT 5 connection it has a stand-in CONNECT from "(not captured)", which tells
+Wireshark the version.`,
+		Example: `  turnout device trace pump-7 --duration 1m --payloads --pcap pump-7.pcapng`,
 	}
 	f := c.Flags()
 	f.BoolVar(&o.Payloads, "payloads", false, "also show the first 4 KiB of each payload; needs the role admin")

@@ -15,10 +15,13 @@ func (a *app) eventsCommand() *cobra.Command {
 	var q client.EventQuery
 	c := &cobra.Command{
 		Use: "events", Short: "Follow what happens at all gateways, until Ctrl-C", Args: cobra.NoArgs,
-		Long: `Follow what happens at all gateways, until Ctrl-C: which devices are refused, connect and leave, what operators change, how the states of broker nodes change, which alarms go on
-and off, and which gateways join and leave. When the connection to the gateway breaks, the command connects again and goes on where it was.
+		Long: `Follow what happens at all gateways, until Ctrl-C: devices that are refused, connect and leave, changes by
+operators, states of nodes, alarms, and gateways that join and leave. The command resumes after a broken
+connection; events may then repeat.
 
-With --output json, each line is one event.`,
+Each gateway's events arrive in order, about half a second late. A "missed" line says that some are lost.
+With connection_log_bytes: 0 there are no events about devices. With --output json, each line is one event.`,
+		Example: `  turnout events --type refused --cluster west`,
 	}
 	f := c.Flags()
 	f.Bool("follow", true, "always on; \"device log\" and \"refusal list\" show the past")

@@ -13,10 +13,12 @@ func (a *app) healthCommand() *cobra.Command {
 	var ready, fleet bool
 	c := &cobra.Command{
 		Use: "health", Short: "Check whether a gateway answers, for container health checks", Args: cobra.NoArgs,
-		Long: `Check whether a gateway answers, or with --ready whether it is ready for devices. The exit code is 0 if so. It needs no token.
+		Long: `Check whether a gateway answers, or with --ready whether it is ready for devices. The exit code is 0 if so.
+It needs no token.
 
-With --fleet, print one verdict on all gateways and broker clusters, and what needs attention. The exit code is 0 if
-the fleet is healthy. This needs the role read.`,
+With --fleet, check all gateways and clusters, and list what needs attention. This needs the role read. The
+exit code is 0 only for "healthy". "unhealthy" means that an alarm is on. "degraded" means that none is, but
+a gateway does not answer, a node is unusable, or discovery has a problem.`,
 	}
 	c.Flags().BoolVar(&ready, "ready", false, "check whether the gateway is ready for devices")
 	c.Flags().BoolVar(&fleet, "fleet", false, "check all gateways and broker clusters")

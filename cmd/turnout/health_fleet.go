@@ -12,7 +12,7 @@ import (
 func (a *app) checkFleet(ctx context.Context, cl *client.Client) error {
 	h, err := cl.FleetHealth(ctx)
 	if p, ok := errors.AsType[*client.Problem](err); ok && p.Code == client.CodeNotFound {
-		return errors.New("this gateway runs an older release without a verdict; use turnout status")
+		return errors.New("this gateway runs an older release that cannot check the others; use turnout status")
 	}
 	if err != nil {
 		return err
@@ -23,7 +23,7 @@ func (a *app) checkFleet(ctx context.Context, cl *client.Client) error {
 		err = a.printFields(describeFleet(h, len(h.Problems)))
 	}
 	if err == nil && h.Verdict != client.VerdictHealthy {
-		return fmt.Errorf("the fleet is %s", cell(h.Verdict))
+		return fmt.Errorf("the installation is %s", cell(h.Verdict))
 	}
 	return err
 }

@@ -15,7 +15,7 @@ import (
 var groupings = []string{"reason", "client-id", "username", "source", "cluster", "listener"}
 
 func (a *app) refusalCommand() *cobra.Command {
-	return group("refusal", "See which devices did not get a session, and why", a.refusalList())
+	return group("refusal", "See which devices could not connect, and why", a.refusalList())
 }
 
 func (a *app) refusalList() *cobra.Command {
@@ -23,7 +23,15 @@ func (a *app) refusalList() *cobra.Command {
 	var by string
 	c := &cobra.Command{
 		Use: "list", Short: "List the devices that all gateways refused lately, and why", Args: cobra.NoArgs,
-		Long: `List the devices and applications that all gateways refused lately, and why. Equal refusals of a client share one line.`,
+		Long: `List the devices and applications that all gateways refused lately, and why. Equal refusals of a client
+share one line.
+
+With --by, a device counts once in DEVICES, however many gateways refused it. --since also limits TIMES.
+That is exact for up to 17 equal refusals of a device at one gateway, and interpolated beyond.
+
+A gateway also logs "device refused" when it refuses a device for a new reason, at most 10 times a second.`,
+		Example: `  turnout refusal list --since 12h
+  turnout refusal list --by reason`,
 	}
 	f := c.Flags()
 	f.DurationVar(&q.Since, "since", 0, "only refusals in this `TIME` before now, for example 12h")

@@ -13,18 +13,33 @@ import (
 )
 
 func (a *app) sessionCommand() *cobra.Command {
-	return group("session", "List, find and close the sessions of devices on all gateways", a.sessionList(), a.sessionTop(), a.sessionFind(), a.sessionShow(), a.sessionClose(), a.sessionDelete(), a.sessionDuplicates())
+	c := group("session", "List, find and close the connections of devices (alias: connection)",
+		a.sessionList(), a.sessionTop(), a.sessionFind(), a.sessionShow(), a.sessionClose(), a.sessionDelete(),
+		a.sessionDuplicates())
+	c.Aliases = []string{"connection"}
+	c.Long = `List, find and close the live connections of devices on all gateways. "turnout connection" is the same
+command. Only "delete" concerns the MQTT session that a broker stores.
+
+The gateway that you ask waits 2 s for the others, and names those that do not answer ("unknown" if it has
+not joined yet). If connections were to be closed, the exit code is then 1.`
+	return c
 }
 
 func (a *app) sessionList() *cobra.Command {
 	var q client.SessionQuery
-	c := &cobra.Command{Use: "list", Short: "List live sessions", Args: cobra.NoArgs}
+	c := &cobra.Command{
+		Use: "list", Short: "List live connections", Args: cobra.NoArgs,
+		Long: `List live connections, ordered by gateway. One that begins or ends meanwhile may be missing. IN and OUT are
+bytes from and to the device. An ID outlives a hand-over, but not a restart of its gateway.
+
+For totals, see the column SESSIONS of "gateway list", "cluster list" and "cluster node list".`,
+	}
 	f := c.Flags()
-	f.StringVar(&q.Cluster, "cluster", "", "only sessions in this `CLUSTER`")
-	f.StringVar(&q.Node, "node", "", "only sessions on this `NODE` of the cluster")
-	f.StringVar(&q.Gateway, "gateway", "", "only sessions through the gateway with this `ID`")
-	f.StringVar(&q.Device, "device", "", "only sessions of the device with this `KEY`")
-	limits := addLimitFlags(c, "matching sessions", usualLimit)
+	f.StringVar(&q.Cluster, "cluster", "", "only connections in this `CLUSTER`")
+	f.StringVar(&q.Node, "node", "", "only connections on this `NODE` of the cluster")
+	f.StringVar(&q.Gateway, "gateway", "", "only connections through the gateway with this `ID`")
+	f.StringVar(&q.Device, "device", "", "only connections of the device with this `KEY`")
+	limits := addLimitFlags(c, "matching connections", usualLimit)
 	registerClusterFlag(a, c)
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {
 		limit := limits.most()
@@ -48,7 +63,7 @@ func (a *app) sessionList() *cobra.Command {
 		}
 		a.noteHidden("session list", t)
 		if next != "" {
-			a.moreMatch("session list", "sessions")
+			a.moreMatch("session list", "connections")
 		}
 		a.warnMissing(ctx, cl, "session list", missing)
 		return nil
@@ -136,7 +151,7 @@ func sessionRows(sessions []client.Session) [][]string {
 }
 
 func (a *app) sessionFind() *cobra.Command {
-	c := &cobra.Command{Use: "find KEY", Short: "Find the live sessions of a device; the exit code is 1 if there is none", Args: cobra.ExactArgs(1)}
+	c := &cobra.Command{Use: "find KEY", Short: "Find the live connections of a device; the exit code is 1 if there is none", Args: cobra.ExactArgs(1)}
 	return a.deviceSessionsCommand(c, func(sessions []client.Session) error {
 		return a.printTable("session find", sessionHeader, sessionRows(sessions), sessionExpendable...)
 	})
@@ -159,16 +174,16 @@ func (a *app) deviceSessionsCommand(c *cobra.Command, show func([]client.Session
 			return err
 		}
 		if page.NextCursor != "" && a.output != outputJSON {
-			fmt.Fprintln(a.stderr, "turnout: "+verb+": the device has more sessions; use session list --device to see them")
+			fmt.Fprintln(a.stderr, "turnout: "+verb+": the device has more connections; use session list --device to see them")
 		}
 		switch {
 		case len(page.Items) > 0:
 			a.warnMissing(ctx, cl, verb, page.Missing)
 			return nil
 		case page.Partial:
-			return fmt.Errorf("no session found, but there was no answer from %s", cells(gatewayNames(ctx, cl, page.Missing)))
+			return fmt.Errorf("no connection found, but there was no answer from %s", cells(gatewayNames(ctx, cl, page.Missing)))
 		}
-		return errors.New("the device has no session")
+		return errors.New("the device is not connected")
 	})
 }
 
@@ -181,9 +196,22 @@ func modeFlag(c *cobra.Command) *string {
 func (a *app) sessionClose() *cobra.Command {
 	var id string
 	c := &cobra.Command{
-		Use: "close [KEY]", Short: "Close the sessions of a device, or one session; the device can reconnect", Args: cobra.MaximumNArgs(1),
+		Use: "close [KEY]", Short: "Close the connections of a device, or one connection; the device can reconnect", Args: cobra.MaximumNArgs(1),
+		Long: `Close the connections of a device, or one connection. The device can reconnect unless you block it.
+
+With --mode close, the broker publishes the device's will. With --mode disconnect, both sides get a
+DISCONNECT, which suppresses the will. The gateway first sends a TCP keepalive probe and waits up to 3 s for
+anything from the device. Without an answer, the broker gets no DISCONNECT and publishes the will. Moves
+with --close disconnect, and gateways that drain or stop, do the same.
+
+The probe can be wrong. A device whose radio sleeps counts as dead. A device counts as alive if only its
+software hangs, if a load balancer answers for it, or if the gateway runs on macOS.
+
+Connections end at the rate of "turnout settings set --close-rate", and the command fails while closing is
+stopped. One run closes at most 1000 connections of a key on each gateway.`,
+		Example: `  turnout connection close meter-1 --mode disconnect`,
 	}
-	c.Flags().StringVar(&id, "id", "", "close only the session with this `ID`, which session list shows")
+	c.Flags().StringVar(&id, "id", "", "close only the connection with this `ID`, which session list shows")
 	mode := modeFlag(c)
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		var res client.ClosedSessions
@@ -204,21 +232,21 @@ func (a *app) sessionClose() *cobra.Command {
 		}
 		fmt.Fprintln(a.stdout, sessionsClosing(res.Closed))
 		if res.More {
-			fmt.Fprintln(a.stderr, "turnout: session close: the device has more sessions; run the command again")
+			fmt.Fprintln(a.stderr, "turnout: session close: the device has more connections; run the command again")
 		}
 		return notAllClosed(ctx, cl, res.Coverage)
 	})
 }
 
 // sessionsClosing does not say that the sessions are closed: the gateways may close them later, at their rate.
-func sessionsClosing(n int) string { return "closing " + counted(n, "session") }
+func sessionsClosing(n int) string { return "closing " + counted(n, "connection") }
 
 // notAllClosed is the error of closing sessions if a gateway did not answer: the device may still be connected there.
 func notAllClosed(ctx context.Context, cl *client.Client, c client.Coverage) error {
 	if !c.Partial {
 		return nil
 	}
-	return fmt.Errorf("no answer from %s; sessions there may still be open", cells(gatewayNames(ctx, cl, c.Missing)))
+	return fmt.Errorf("no answer from %s; connections there may still be open", cells(gatewayNames(ctx, cl, c.Missing)))
 }
 
 // maxPairs is how many duplicates a gateway finds at once.
@@ -227,10 +255,15 @@ const maxPairs = 1000
 func (a *app) sessionDuplicates() *cobra.Command {
 	var end bool
 	c := &cobra.Command{
-		Use: "duplicates", Short: "Find devices that are connected to two broker nodes, and close the older sessions", Args: cobra.NoArgs,
-		Long: `Find sessions with the same client identifier and device key at two broker nodes. Without --close, the sessions stay open.`,
+		Use: "duplicates", Short: "Find devices that are connected to two broker nodes, and close the older connections", Args: cobra.NoArgs,
+		Long: `Find connections with the same client identifier and key at two nodes. They remain if a gateway was
+unreachable or takeover was off. Without --close, they stay open.
+
+The gateways' clocks decide which is older. Devices without a key or client identifier have no duplicates.
+The search reads every connection, which takes seconds if there are millions. --all finds up to 20,000
+pairs.`,
 	}
-	c.Flags().BoolVar(&end, "close", false, "close the older session of each pair")
+	c.Flags().BoolVar(&end, "close", false, "close the older connection of each pair")
 	limits := addLimitFlags(c, "pairs", usualLimit)
 	mode := modeFlag(c)
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {

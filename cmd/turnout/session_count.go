@@ -17,7 +17,7 @@ type sessionCounts struct {
 func (a *app) countSessions(ctx context.Context, cl *client.Client, verb string) sessionCounts {
 	counts, err := cl.SessionCounts(ctx)
 	if err != nil {
-		fmt.Fprintf(a.stderr, "turnout: %s: the numbers of sessions are missing: %s\n", verb, oneLine(a.describe(err)))
+		fmt.Fprintf(a.stderr, "turnout: %s: the numbers of connections are missing: %s\n", verb, oneLine(a.describe(err)))
 		return sessionCounts{}
 	}
 	if counts.Partial {

@@ -14,6 +14,11 @@ func (a *app) sessionShow() *cobra.Command {
 	c := &cobra.Command{
 		Use: "show KEY", Args: cobra.ExactArgs(1),
 		Short: "Show the user name, keep alive, message counts and subscriptions of a connected device",
+		Long: `Show the user name, keep alive, message counts and subscriptions of a connected device. All values survive a
+hand-over.
+
+Turnout knows the subscriptions of a persistent session if a gateway saw it begin, the device has a record,
+and no other client uses its key. Otherwise the output says that not all are known.`,
 	}
 	return a.deviceSessionsCommand(c, func(sessions []client.Session) error {
 		for i := range sessions {
@@ -29,7 +34,7 @@ func (a *app) sessionShow() *cobra.Command {
 }
 
 func listLiveSessionFields(s *client.Session) []field {
-	user, keepAlive, messages := cmp.Or(s.Username, "unknown"), "unknown", "unknown: an older release served the session"
+	user, keepAlive, messages := cmp.Or(s.Username, "unknown"), "unknown", "unknown: an older release served the connection"
 	if d := s.Details; d != nil {
 		user, keepAlive = s.Username, fmt.Sprintf("%ds", d.KeepAlive)
 		messages = fmt.Sprintf("%d in, %d out", d.MessagesFromDevice, d.MessagesToDevice)
@@ -45,7 +50,7 @@ func listLiveSessionFields(s *client.Session) []field {
 		fields = append(fields, field{"subscription", fmt.Sprintf("%s (QoS %d)", sub.Filter, sub.QoS)})
 	}
 	if !noted.Complete {
-		return append(fields, field{"subscriptions", "not all known: gateways note those of persistent sessions that they saw begin"})
+		return append(fields, field{"subscriptions", "not all known: gateways record those of persistent sessions that they saw begin"})
 	}
 	return append(fields, field{"subscriptions", number(len(noted.Items))})
 }

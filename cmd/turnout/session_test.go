@@ -24,6 +24,22 @@ var (
 	partly = client.Coverage{Partial: true, Missing: []string{"1-3"}}
 )
 
+func TestConnectionIsAnAliasOfSession(t *testing.T) {
+	list := func(noun string) string {
+		g := newGateway(t, map[string][]answer{
+			"GET /v1/sessions": ok(client.SessionPage{Items: []client.Session{sessionA}}),
+		})
+		r := run(t, []string{"TURNOUT_URL=" + g.URL}, "", noun, "list")
+		if r.code != exitOK || !strings.Contains(r.stdout, sessionA.Key) {
+			t.Fatalf("%s list: exit code %d, stdout %q, stderr %q", noun, r.code, r.stdout, r.stderr)
+		}
+		return r.stdout
+	}
+	if got, want := list("connection"), list("session"); got != want {
+		t.Errorf("connection list prints %q, want %q", got, want)
+	}
+}
+
 // TestSessionVerbs is TestVerbs for live sessions and the drain of a gateway.
 func TestSessionVerbs(t *testing.T) {
 	tests := []struct {

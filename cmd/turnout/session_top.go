@@ -20,17 +20,26 @@ func (a *app) sessionTop() *cobra.Command {
 	var total bool
 	by := "both"
 	c := &cobra.Command{
-		Use: "top", Short: "Rank live sessions by traffic", Args: cobra.NoArgs,
-		Long: `Measure the traffic of all sessions for a moment, and list the busiest. IN is from the device, OUT is to it.
-With --count connects, list the devices that connect most often, also those that are refused.`,
+		Use: "top", Short: "Rank live connections by traffic", Args: cobra.NoArgs,
+		Long: `Measure all connections for a moment, and list the busiest. IN is from the device, OUT is to it, and SHARE
+is the part of all traffic that matches the filters. Bytes are whole MQTT packets; messages are PUBLISH
+packets.
+
+The ranking omits applications, idle connections and those that end meanwhile. For devices that report
+rarely, use a longer --window or --total.
+
+--count connects ranks devices by their connects, accepted or refused. It adds up the 1000 busiest devices
+in each gateway's connection log; a gateway without that log counts as missing.`,
+		Example: `  turnout connection top --count messages --by in
+  turnout connection top --count connects --window 20s`,
 	}
 	f := c.Flags()
-	f.StringVar(&q.Cluster, "cluster", "", "only sessions in this `CLUSTER`")
-	f.StringVar(&q.Node, "node", "", "only sessions on this `NODE` of the cluster")
-	f.StringVar(&q.Gateway, "gateway", "", "only sessions through the gateway with this `ID`")
+	f.StringVar(&q.Cluster, "cluster", "", "only connections in this `CLUSTER`")
+	f.StringVar(&q.Node, "node", "", "only connections on this `NODE` of the cluster")
+	f.StringVar(&q.Gateway, "gateway", "", "only connections through the gateway with this `ID`")
 	f.DurationVar(&q.Window, "window", 2*time.Second, "measure for this `DURATION`, at most 20s")
-	f.BoolVar(&total, "total", false, "rank by the totals since each session began, or by all connects in the log")
-	f.IntVar(&q.Limit, "limit", 20, "at most `NUMBER` sessions, up to 1000")
+	f.BoolVar(&total, "total", false, "rank by the totals since each connection began, or by all connects in the log")
+	f.IntVar(&q.Limit, "limit", 20, "at most `NUMBER` connections, up to 1000")
 	choiceFlag(c, &by, "by", "", "direction that decides the rank", "both", "in", "out")
 	choiceFlag(c, &q.Count, "count", "", "what to count", "bytes", "messages", "connects")
 	c.MarkFlagsMutuallyExclusive("window", "total")
@@ -49,7 +58,7 @@ With --count connects, list the devices that connect most often, also those that
 		q.By = map[string]string{"in": "from_device", "out": "to_device"}[by]
 		ranking, err := cl.RankSessions(ctx, q)
 		if p, ok := errors.AsType[*client.Problem](err); ok && p.Code == client.CodeNotFound {
-			return errors.New("this gateway runs an older release that cannot rank sessions; use an upgraded one")
+			return errors.New("this gateway runs an older release that cannot rank connections; use an upgraded one")
 		}
 		if err != nil {
 			return err
@@ -85,8 +94,8 @@ func (a *app) printRanking(r *client.SessionRanking, count string) error {
 		})
 	}
 	if len(rows) == 0 {
-		const text = "turnout: session top: no traffic in %s; sessions that have ended do not count, so also try --count connects\n"
-		fmt.Fprintf(a.stderr, text, counted(r.Sessions, "session"))
+		const text = "turnout: session top: no traffic in %s; connections that have ended do not count, so also try --count connects\n"
+		fmt.Fprintf(a.stderr, text, counted(r.Sessions, "connection"))
 		return nil
 	}
 	header := []string{"KEY", "IN", "OUT", "SHARE", "CLUSTER", "NODE", "GATEWAY", "CLIENT ID", "REMOTE", "SINCE", "ID"}
@@ -112,7 +121,7 @@ func (a *app) printConnects(r *client.SessionRanking, format func(float64) strin
 // warnUnranked names the gateways whose sessions are not in the ranking.
 func (a *app) warnUnranked(ctx context.Context, cl *client.Client, r *client.SessionRanking) {
 	if len(r.Outdated) > 0 {
-		fmt.Fprintf(a.stderr, "turnout: session top: the ranking is incomplete; upgrade %s to include the sessions there\n",
+		fmt.Fprintf(a.stderr, "turnout: session top: the ranking is incomplete; upgrade %s to include the connections there\n",
 			cells(gatewayNames(ctx, cl, r.Outdated)))
 	}
 	isOutdated := func(id string) bool { return slices.Contains(r.Outdated, id) }

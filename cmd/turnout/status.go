@@ -14,7 +14,15 @@ import (
 const maxShownFailures = 10
 
 func (a *app) statusCommand() *cobra.Command {
-	c := &cobra.Command{Use: "status", Short: "Show the state of one gateway and the health of the fleet", Args: cobra.NoArgs}
+	c := &cobra.Command{
+		Use: "status", Short: "Show the state of one gateway and the health of the installation", Args: cobra.NoArgs,
+		Long: `Show the state of one gateway. The line "fleet" has the health of all gateways and clusters, followed by
+each problem, the alarms that it causes, and what to do. "sessions" counts this gateway's connections.
+
+Two gateways whose tables have the same index must show the same checksum; the leader compares them each
+minute. "provisional" means that the gateway uses the tables from its disk, because no leader has answered
+since its start.`,
+	}
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {
 		s, err := cl.Status(ctx)
 		if err != nil {

@@ -24,11 +24,25 @@ func (a *app) tokenNew() *cobra.Command {
 	var clusters []string
 	c := &cobra.Command{
 		Use: "new", Short: "Create a token and the line for the tokens file of the gateways", Args: cobra.NoArgs,
-		Long: `Create a random token. The first line of the output is the token, for the file in --token-file; it cannot be shown again. The second line
-contains its hash, for the file in api.tokens_file on every gateway. The command contacts no gateway.
+		Long: `Create a random token. The first line of the output is the token, for the file in --token-file; it cannot be
+shown again. The second line contains its hash, for the file in api.tokens_file on every gateway. The
+command contacts no gateway.
 
-With --clusters, the token can only find, list, trace, command, disconnect and block the devices of those clusters, and read their logs and routes.
+With --clusters, the token can use only these commands, for the devices of those clusters:
+
+  read      device list, get, log and route; session list and find
+  operate   also device trace, command, block and unblock, and session close, each for one key
+  admin     also device trace --payloads
+
+If two customers use one key, each sees, commands and disconnects only its own device; for a token without a
+limit, "device list" and commands mean the one recorded first. "device route" hides rules and moves.
+Refusals that come before a cluster is chosen are not traced. "device log" shows them without user name and
+address, and only if no other cluster has the key. Commands go only to the device's command topic, and their
+IDs are separate from those of tokens with other limits. The token cannot trace applications, or block the
+key of a connected or persistent one.
+
 Upgrade all gateways first: a release without such limits refuses the whole tokens file.`,
+		Example: `  turnout token new --name support --role operate --clusters west`,
 	}
 	c.Flags().StringVar(&name, "name", "", "`NAME` of the person or program that uses the token, for the audit log")
 	choiceFlag(c, &role, "role", "", "what the token may do", "read", "operate", "admin")

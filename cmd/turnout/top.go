@@ -17,9 +17,13 @@ func (a *app) topCommand() *cobra.Command {
 	var follow bool
 	var by string
 	c := &cobra.Command{
-		Use: "top", Short: "Show sessions, connects, CONNACK times and load of all gateways over the last hour", Args: cobra.NoArgs,
-		Long: `Show sessions, connects by result, time to CONNACK, messages, and the load of the gateways, with a chart of the last hour. Each bar is the highest
-value of its time, from 0 to HIGHEST. A dot is a time without a value, for example because no gateway ran or nobody connected.`,
+		Use: "top", Short: "Show connections, connects, CONNACK times and load of all gateways over the last hour", Args: cobra.NoArgs,
+		Long: `Show connections (as "sessions"), connects by result, time to CONNACK, messages, and the load of the
+gateways, with a chart of the last hour. Each bar is the highest value of its time, from 0 to HIGHEST. A dot
+is a time without a value, for example because no gateway ran or nobody connected.
+
+Each gateway keeps these values in memory until it restarts, in steps of 10 s for an hour and of one minute
+for a day. The clocks of the gateways should agree.`,
 	}
 	f := c.Flags()
 	f.DurationVar(&q.Since, "since", q.Since, "show this `TIME` before now, up to 24h")
