@@ -46,7 +46,7 @@ func (a *API) registerApplications() {
 		func(ctx context.Context, _ *struct{}) (*answer[client.ApplicationList], error) {
 			return list(a.tables.Index(), a.listApplications(ctx, "")), nil
 		})
-	register(a, RoleRead, read("get-application", path, "Get an application with its filters and legs"), a.getApplication)
+	register(a, RoleRead, read("get-application", path, "Get an application with its filters and brokers"), a.getApplication)
 	register(a, RoleRead, read("list-application-filters", path+"/filters", "List all filters of an application, in pages"),
 		a.listApplicationFilters)
 	register(a, RoleOperate,

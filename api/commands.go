@@ -18,6 +18,7 @@ import (
 func (a *API) registerCommands() {
 	register(a, RoleRead, read("explain-route", "/v1/devices/{key}/route", "Explain where a gateway would send a device now, optionally for a given CONNECT"), a.explainRoute)
 	send := op("send-command", http.MethodPost, "/v1/devices/{key}/commands", "Send a command to a device where it is connected and return the outcome")
+	send.Description = sendCommandDescription
 	send.MaxBodyBytes = maxCommandBody
 	register(a, RoleOperate, send, a.sendCommand)
 	a.registerCommandBatch()
@@ -208,3 +209,22 @@ func parseCommand(in *client.Command, channel *fsm.ChannelSpec, location string)
 	}
 	return cmd, nil
 }
+
+const sendCommandDescription = `The status is 200 for every outcome. Only a reply shows that the device got the command.
+
+**IDs.** For 10 minutes, the same device, ID and payload get the first try's result, and wait for it if need be. Another
+payload, subtopic or retain flag under that ID is rejected. If the first gateway failed before it stored the outcome, a
+retry gets "unknown" within 12 s plus the wait for a reply, and sends nothing. Three gateways keep each ID in memory,
+without a leader and through hand-overs. A retry sends again if all three have restarted, even one after the other, and
+may do so across a partition. The detail says so if a try reached fewer than two of them. MQTT 5 devices find the ID in
+the user property command_id, and can use it to notice a broker's repeats.
+
+**Replies.** Before it publishes, the gateway subscribes over MQTT at the device's node, and rejects the command if that
+fails. It also listens where the device would connect next or fail over to, follows moves, and subscribes again after a
+lost connection. A message that was retained before the command is no reply. A reply can have 256 KiB, but a retry gets
+it only if it has less than 4 KiB.
+
+**Limits.** A gateway runs 1,500 single commands at once, and then answers 503 with Retry-After. It sends 64 at once to a
+node or channel URL; others wait for 10 s and are then rejected. It keeps a million IDs, and stored replies use the same
+budget, at one ID per 64 bytes. Beyond that it rejects new IDs, but commands without one still work. A gateway that stops
+answering delays commands once: by half a second, or by 2 s with an ID or under load.`

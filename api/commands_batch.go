@@ -37,6 +37,7 @@ type CommandPlanner interface {
 func (a *API) registerCommandBatch() {
 	o := op("send-commands", http.MethodPost, "/v1/devices:command",
 		"Send a command to many devices and stream one outcome for each; if a line is wrong, nothing is sent")
+	o.Description = sendCommandsDescription
 	o.RequestBody = &huma.RequestBody{
 		Required: true,
 		Description: "The first line is {command, prefix, cluster, rate}; command is the body of send-command. " +
@@ -221,3 +222,21 @@ func (f flushingWriter) Write(b []byte) (int, error) {
 	}
 	return n, err
 }
+
+const sendCommandsDescription = `Request and answer are lines of JSON. In Go, use client.SendCommands. This request:
+
+    {"command":{"payload":"unlock"}}
+    {"key":"meter-1"}
+
+gets this answer:
+
+    {"start":{"commands":1}}
+    {"result":{"key":"meter-1","line":2,"id":"...","outcome":"accepted","cluster":"west","node":"w1"}}
+    {"summary":{"commands":1,"outcomes":{"accepted":1}}}
+
+Commands to one device need different IDs, or none. They are sent one at a time, whatever their outcomes, and arrive in
+order, except that an "unknown" one may arrive late. A gateway that shuts down sets "stopped" in the summary, and has
+sent only the commands with a result. If the stream ends without a summary, others may have been sent too.
+
+A gateway runs 16 batches at once, and then answers 503 with Retry-After. It stores the list in its data directory, and
+answers 413 beyond 1 GiB. A batch has up to 512 commands or 8 MiB under way, including those that wait for replies.`

@@ -19,7 +19,9 @@ type MovePath struct {
 func (a *API) registerMoves() {
 	const path = "/v1/moves/{move}"
 	register(a, RoleRead, read("list-moves", "/v1/moves", "List moves of devices, the newest first"), a.listMoves)
-	register(a, RoleRead, read("get-move", path, "Get a move with its progress"), a.getMove)
+	get := read("get-move", path, "Get a move with its progress")
+	get.Description = getMoveDescription
+	register(a, RoleRead, get, a.getMove)
 	register(a, RoleRead, read("list-missing-devices", path+"/missing", "List devices that were connected when the move changed them, and have not arrived at their new home"), a.listMissing)
 	register(a, RoleOperate, op("start-move", http.MethodPost, "/v1/moves", "Start a move of devices to another cluster, or spread the devices of one over its nodes"), a.startMove)
 	a.registerListedMove()
@@ -28,7 +30,7 @@ func (a *API) registerMoves() {
 		summary string
 	}{
 		{fsm.MovePause, "Pause a move; devices that have moved stay where they are"},
-		{fsm.MoveResume, "Go on with a move that was paused or has stopped itself"},
+		{fsm.MoveResume, "Resume a move that was paused or has stopped itself"},
 		{fsm.MoveCancel, "End a move; devices that have moved stay where they are"},
 		{fsm.MoveRevert, "Return the devices that a move changed and that nobody has changed since"},
 	} {
@@ -200,3 +202,32 @@ func (a *API) refuseRevertAfterRestore(m *client.Move) *problem {
 	}
 	return newProblem(http.StatusConflict, client.CodeConflict, text)
 }
+
+const getMoveDescription = `If sessions are carried, "sessions" counts the devices by reason. A session waits as:
+
+- not_connected: the device has not connected since.
+- in_progress: the carry is running, or its gateway stopped.
+- unreachable: the old broker was down or slow, or a gateway still keeps a message for it.
+- refused: the old broker refused the login, or it was silent and the session has another user name.
+- unconfirmed: a gateway did not confirm that it publishes at the new broker.
+- not_empty: there is no proof that the old queue is empty.
+- interrupted: a connection ended during the carry.
+- shared: the two brokers seem to share sessions.
+
+A session is not carried because of:
+
+- no_session, not_needed: no persistent session was found, or it is where the device belongs.
+- clean_start: the device discarded it.
+- enhanced_authentication: the login cannot be replayed.
+- unknown_subscriptions, filter_denied: the device may lack subscriptions.
+- abandoned: the old broker was removed, or carrying was turned off.
+
+The retained messages of a device count as:
+
+- copied: all were copied and read back, or there were none.
+- conflict: its own values were copied, but a topic without its key stayed behind, somebody else's value was replaced,
+  or the new broker kept a value that the old one could not confirm.
+- unlisted: the channel may not read or list some of its topics.
+- failed: a broker is down or slow, refuses the channel, or did not store a value. The copy is repeated.
+- no_channel: a cluster has no channel, or one channel URL for several independent nodes.
+- too_large: it has over 500 values or 4 MiB, so none is copied.`

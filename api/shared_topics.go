@@ -34,9 +34,10 @@ func (a *API) registerSharedTopics() {
 			return list(a.tables.Index(), a.listSharedTopics(ctx)), nil
 		})
 	register(a, RoleRead, read("get-shared-topic", path, "Get a shared topic with its members"), a.getSharedTopic)
-	register(a, RoleAdmin,
-		op("share-topic", http.MethodPut, path, "Share a filter, change it or restart it; missing fields keep their values"),
-		a.shareTopic)
+	share := op("share-topic", http.MethodPut, path,
+		"Share a filter, change it or restart it; missing fields keep their values")
+	share.Description = shareTopicDescription
+	register(a, RoleAdmin, share, a.shareTopic)
 	register(a, RoleAdmin, op("unshare-topic", http.MethodDelete, path, "End the sharing of a filter"), a.unshareTopic)
 }
 
@@ -153,3 +154,12 @@ type unshareTopicInput struct {
 func (a *API) unshareTopic(ctx context.Context, in *unshareTopicInput) (*answer[client.WriteResult], error) {
 	return a.change(ctx, &fsm.RemoveSharedTopic{Filter: in.Filter}, in.ChangeParams, 0, false)
 }
+
+const shareTopicDescription = `The filter is one percent-encoded segment of the path: groups/# is groups%2F%23.
+By default, a new filter joins all clusters, also future ones, with the login of each cluster's channel. An empty object
+never widens an existing filter. The answer names the present clusters, and counts their brokers.
+
+Before a write and in a dry run, the gateway logs in at each broker and subscribes. It does not test the right to
+publish. If a broker refuses, or the gateway cannot read the credential, the finding share_refused blocks the change
+with 409, unless you force it. Two findings only warn: share_not_tried, if a broker cannot be reached within 4 s, and
+share_only_receives, if it lacks MQTT 5.`

@@ -23,16 +23,16 @@ type Application struct {
 	FilterCount int              `json:"filter_count"`
 	LegCount    int              `json:"leg_count" doc:"Clusters and separate nodes that it should hear"`
 	MissingLegs int              `json:"missing_legs" doc:"Of these, the ones that it misses"`
-	Problem     string           `json:"problem,omitempty" doc:"The first missing leg, and why"`
+	Problem     string           `json:"problem,omitempty" doc:"The first broker that it misses, and why"`
 	Filters     []string         `json:"filters,omitempty" doc:"Not in lists. Sorted, and at most the first 1024"`
 	Legs        []ApplicationLeg `json:"legs,omitempty" doc:"Not in lists"`
 
 	Clusters []string `json:"clusters,omitempty" doc:"As its listener lists them; * stands for all"`
-	Behind   []string `json:"behind,omitempty" doc:"Legs whose brokers may still have queued messages for its connection"`
+	Behind   []string `json:"behind,omitempty" doc:"Brokers that may still have queued messages for its connection"`
 	Nodes    []string `json:"nodes,omitempty" doc:"cluster/node that has its session, for each cluster whose nodes share sessions"`
 
-	Unacknowledged []string `json:"unacknowledged,omitempty" doc:"Legs with a message that its connection has yet to acknowledge"`
-	Missing        []string `json:"missing,omitempty" doc:"Legs that its connection misses now"`
+	Unacknowledged []string `json:"unacknowledged,omitempty" doc:"Brokers with a message that its connection has yet to acknowledge"`
+	Missing        []string `json:"missing,omitempty" doc:"Brokers that its connection misses now"`
 
 	Failures []ApplicationFailure `json:"failures,omitempty" doc:"What did not get through in the last hour, the latest first"`
 	Checks   []ApplicationCheck   `json:"checks,omitempty" doc:"With device or topic: whether such a message would reach it now"`

@@ -8,7 +8,7 @@ import (
 // MoveSessions counts what became of the sessions of a move's devices. The counts go on after the move has ended.
 type MoveSessions struct {
 	Carried    int           `json:"carried" doc:"Sessions whose subscriptions and queue have followed the device"`
-	Waiting    int           `json:"waiting" doc:"Sessions that stay at the old place until the device's next CONNECT"`
+	Waiting    int           `json:"waiting" doc:"Sessions that stay at the old broker until the device's next CONNECT"`
 	NotCarried int           `json:"not_carried" doc:"Sessions that did not follow, or only in part; see reasons"`
 	Reasons    []CarryReason `json:"reasons,omitempty"`
 }

@@ -44,7 +44,7 @@ type MoveSpec struct {
 	Percent  float64    `json:"percent,omitempty" exclusiveMinimum:"0" maximum:"100" doc:"Only this share of them, the same devices each time"`
 	Keys     []string   `json:"keys,omitempty" doc:"Only these devices, up to 4000; send a longer list to /v1/moves:listed"`
 	Rate     uint32     `json:"rate,omitempty" minimum:"1" doc:"Devices a second. Default: 100"`
-	Close    string     `json:"close,omitempty" enum:"disconnect,close,next_connect" doc:"What happens to their sessions. disconnect (the default) publishes no will; next_connect waits until they connect again by themselves"`
+	Close    string     `json:"close,omitempty" enum:"disconnect,close,next_connect" doc:"What happens to their connections. disconnect (the default) publishes no will; next_connect waits until they connect again by themselves"`
 	Waves    []MoveWave `json:"waves,omitempty" doc:"Shares to move one after the other; the rest follows the last"`
 	Window   string     `json:"window,omitempty" doc:"Time of day in which it runs, in UTC" example:"22:00-05:00"`
 	Arrive   uint32     `json:"arrive_seconds,omitempty" minimum:"1" doc:"Time in which a device that was connected has to arrive at its new home. Default: 60"`
@@ -82,7 +82,7 @@ type MoveProgress struct {
 // MovePlan is the answer to a dry run: what a move would do.
 type MovePlan struct {
 	Devices   int            `json:"devices" doc:"Records that would change"`
-	Connected int            `json:"connected" doc:"Of these, devices with a session"`
+	Connected int            `json:"connected" doc:"Of these, connected devices"`
 	Seconds   uint32         `json:"seconds" doc:"Duration at the given rate, without waits"`
 	Begins    *time.Time     `json:"begins,omitempty" doc:"When its window opens; absent: it would begin at once"`
 	Room      *int           `json:"room,omitempty" doc:"Records that the target can take; absent: no limit"`

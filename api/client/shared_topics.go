@@ -9,7 +9,7 @@ type SharedTopic struct {
 	Credential string              `json:"credential,omitempty" doc:"Reference to the login at the brokers; default: that of each cluster's channel"`
 	State      string              `json:"state" enum:"starting,running,degraded,stopped,unknown"`
 	Problem    string              `json:"problem,omitempty" doc:"Why it is not running as it should"`
-	Gateway    string              `json:"gateway,omitempty" doc:"Name of the gateway that carries its messages"`
+	Gateway    string              `json:"gateway,omitempty" doc:"Name of the gateway that copies its messages"`
 	Members    []SharedTopicMember `json:"members" nullable:"false"`
 }
 

@@ -13,14 +13,36 @@ import (
 )
 
 func (a *app) applicationCommand() *cobra.Command {
-	return group("application", "Backends that connect once for all clusters",
+	c := group("application", "Backends that connect once for all clusters",
 		a.applicationList(), a.applicationShow(), a.applicationRemove())
+	c.Long = `An application is a backend that connects once, and reaches the devices of all clusters that its listener lists.
+Blocking its key, which the identity template builds, disconnects and refuses it. Brokers see its client ID, with a
+suffix if another user or listener has it there. They learn its address and certificate name only through
+--proxy-protocol v2.
+
+A persistent session belongs to the listener, the user name (or else certificate name) and the client ID. Creating it or
+changing its filters needs a leader, and resuming it does not. With MQTT 3.1.1 it asks brokers never to expire it.
+After a gateway's crash, the expiry starts once gossip has lost that gateway and the leader has missed the application
+for a minute. A restore keeps the running sessions. Those that only the backup has count as not subscribed until their
+application connects.
+
+Where nodes share sessions, the session is on one node. If that node dies, the application stays connected through
+another, but EMQX 5.8 loses the session. If you drain it, the gateway waits up to 3 s for open acknowledgements and
+resumes the session elsewhere, or tries again after 30 s. Clean sessions, those of absent applications, and RabbitMQ's
+queues stay on the node.
+
+A connected application still hears a broker that you remove, until 10 s after its last device and last QoS 1 message.
+If other clients keep publishing there, that ends after a minute without devices or a backlog. The gateway never
+reconnects to such a broker, also not in an upgrade, because only brokers in the tables get the password.
+
+See also "turnout help application-routing", and the other topics that "turnout help" lists.`
+	return c
 }
 
 func (a *app) applicationList() *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List applications, with the brokers and messages that they miss", Args: cobra.NoArgs,
-		Long: `List the applications that are connected or have a persistent session.
+		Long: `List the applications that are connected or have a persistent session. LEGS counts the brokers that each one hears.
 
 An application also stays in the list for an hour after a gateway has refused or dropped one of its messages or filters.
 The same goes for a flagged message, which brokers took but which may miss a receiver.
@@ -107,6 +129,14 @@ func (a *app) applicationShow() *cobra.Command {
 	c := &cobra.Command{
 		Use: "show CLIENT_ID", Short: "Show an application with its filters, and its state at each cluster",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeApplication,
+		Long: `Show an application with its counters, its filters and each broker connection (LEG). If several users have the
+client ID, the error names the ids to choose from.
+
+"session on" names the node with its session, for each cluster whose nodes share sessions.
+
+"behind at" names brokers that may still have queued messages for it. An application is behind while the broker
+connection is down, after a reconnect until it has the queue, when the broker's window has been full for a second, or
+when it leaves a message unacknowledged for 5 to 10 s.`,
 	}
 	allFilters := c.Flags().Bool("all-filters", false, "show all filters instead of the first 1024")
 	device := c.Flags().String("device", "", "check whether it hears the broker of the device with this `KEY`")
@@ -195,9 +225,13 @@ dropped messages leave the list and the alarms.
 
 The gateway unsubscribes its filters at the brokers: through its connection or, for an absent member of a $share group,
 with the MQTT credential of each cluster's channel. The command names the brokers that keep them. Its sessions there stay
-until they expire.
+until they expire, with their queues, which only NATS and ActiveMQ drop. To end them at once, connect to the listener
+with the application's login and a clean session. The command fails if a running gateway does not confirm.
 
-The application may connect again, and then starts a new session. If it is to use a broker directly, remove it first.`,
+No other member of a $share group gets the messages that it has not acknowledged.
+
+The application may connect again, and then starts a new session. If it is to use a broker directly, remove it first.
+A later removal would take over that session and unsubscribe it, unless the driver can look up clients, as emqx does.`,
 	}
 	w := addChangeFlags(c, "")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {

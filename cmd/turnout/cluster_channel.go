@@ -11,7 +11,8 @@ type channelFlags struct{ given client.ChannelSpec }
 
 func (k *channelFlags) add(c *cobra.Command) {
 	f, g := c.Flags(), &k.given
-	choiceFlag(c, &g.Kind, "channel", "", "how commands are sent to devices", "emqx", "mqtt", "http")
+	choiceFlag(c, &g.Kind, "channel", "",
+		`how commands are sent to devices (see "turnout help channels")`, "emqx", "mqtt", "http")
 	f.StringVar(&g.URL, "channel-url", "",
 		"`URL` for commands (default: the management URL for emqx, the device's node for mqtt)")
 	f.StringVar(&g.Credential, "channel-credential", "", "`REFERENCE` to the credential for commands, or for http to "+

@@ -29,7 +29,22 @@ func (a *app) deviceCommandVerb() *cobra.Command {
 outcomes dispatched (the device is subscribed), accepted (the broker does not say whether it is) and retained (the broker
 keeps it until the device subscribes). With --wait-reply it is 0 only if the device replies.
 
-With --prefix, --cluster or --file, print one line for each device. The exit code is 0 only if it would be for each.`,
+With --prefix, --cluster or --file, print one line for each device. The exit code is 0 only if it would be for each.
+Ctrl-C stops the batch. With -o json, the lines are NDJSON.
+
+A command for an offline device goes to its home or the standby in use, or with carrying to the broker that has its
+session. It is rejected if the key would put + or # into the topic, or $ at its start. A key may add topic levels, as
+plant/pump does, only if the device is connected or recorded, or if the slashes come from the identity template.
+
+A subtopic replaces what follows the device's level in the command topic: with cmnd/{key}, POWER gives
+cmnd/meter-17/POWER. It has up to 256 bytes of printable text, none of "+#*>,?{}", and no level that is empty or only
+dots. It must not lead to the reply topic, or to the topics of another recorded device.
+
+If the cluster carries sessions, a retained command must be on a device topic. If it does not, a deletion also goes to
+the device's recorded node and the node that it would fail over to, unless tenants share the key. The deletion is unknown
+if the recorded node did not take it. A connected device also gets the empty message.
+
+The API operation send-command describes IDs, replies and limits.`,
 		Example: `  turnout device command meter-17 --payload read --wait-reply 10s
   turnout device command meter-17 --subtopic config --payload interval=60 --retain
   turnout device command meter-17 --subtopic config --payload '' --retain   # deletes the retained command

@@ -14,11 +14,33 @@ import (
 )
 
 func (a *app) moveCommand() *cobra.Command {
-	return group("move", "Moves of many devices to another cluster", a.movePlan(), a.moveStart(), a.moveList(), a.moveShow(),
+	c := group("move", "Moves of many devices to another cluster", a.movePlan(), a.moveStart(), a.moveList(), a.moveShow(),
 		a.moveAction("pause", "Pause a move; devices that have moved stay where they are", "paused", false),
-		a.moveAction("resume", "Go on with a move that was paused or has stopped itself", "goes on", true),
+		a.moveAction("resume", "Resume a move that was paused or has stopped itself", "goes on", true),
 		a.moveAction("cancel", "End a move; devices that have moved stay where they are", "cancelled", false),
 		a.moveAction("revert", "Return the devices that a move changed and that nobody has changed since", "returns its devices", true))
+	c.Long = `A move sends devices to another cluster at a set rate. These safeguards also apply to rebalances and reverts.
+
+It probes the target in the dry run, at the start and every 5 s; a broker that refuses the probe's login counts as up.
+It begins with 10 connected devices, also after each pause or wave. Offline devices follow once one has arrived, or if
+none of the next 200,000 is connected. Arrivals double the number of devices in transit, up to 2,000 or five times the
+rate, whichever is more. Refusals halve it. After a stall, a move runs faster to recover up to 10 s.
+
+A move stops itself and raises the alarm "move" if:
+
+  - more than 5 % of the connected devices, and at least 20, are refused or do not arrive in time;
+  - 20 devices in a row do not arrive, or there are fewer and the target refuses them all;
+  - no node of the target answers for 10 s, or the target fails over to its standby;
+  - the target has no room, or its connection rate is used up.
+
+"resume" ignores earlier failures, unless 20 devices are still refused and none has arrived. It also ends the wait after
+a wave. "revert" obeys the rate, but ignores waves and the window. It also works for the last 100 finished moves.
+
+While a cluster has failed over to its standby, you cannot move devices into it or rebalance it. Devices that were just
+moved there and are still connected to their old cluster stay until it is back. A move out of it takes the devices from
+the standby, and a move to the standby leaves them connected there for good. A move out of the standby does not take
+devices that are there only because of the failover.`
+	return c
 }
 
 // moveNumber reads the number of a move.
@@ -100,6 +122,20 @@ const shownMissing = 20
 func (a *app) moveShow() *cobra.Command {
 	c := &cobra.Command{
 		Use: "show MOVE", Short: "Show a move, and devices that have not arrived", Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeMove,
+		Long: `Show a move, and devices that have not arrived. It counts the devices as:
+
+  moved      accepted by the target, or offline when their record changed
+  pending    on their way, at the target's standby, or left connected by --close next_connect
+  missing    refused for 5 s, or not at the target after --arrive
+  diverted   sent elsewhere by a rule or an operator before they arrived
+  stayed     left alone, because a rule holds them, their record changed, or their former home is gone
+  unchecked  moved as offline while a gateway was gone, which may have been cut off and still serving them
+
+A gateway counts as gone when gossip has lost it, and its port is closed or it has been silent for 15 s. Until then, the
+move waits for it. Late arrivals count in any state. Once a revert has begun, the counts are about the way back.
+
+With --carry-sessions, further lines count sessions and retained messages. They keep changing after the move is done,
+as sleeping devices wake up. A device counts for the last move that changed its home.`,
 	}
 	follow := c.Flags().Bool("follow", false, "show the progress until the move has ended; the exit code is 0 if it is done")
 	missing := c.Flags().Int("missing", shownMissing, "list up to this `NUMBER` of devices that have not arrived, at most 1000")

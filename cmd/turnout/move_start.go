@@ -15,7 +15,7 @@ import (
 	"github.com/turnout-mqtt/turnout/api/client"
 )
 
-// paceFlags say how fast a move is and what it does with sessions. Moves and rebalances have them.
+// paceFlags say how fast a move is and what it does with connections. Moves and rebalances have them.
 type paceFlags struct {
 	rate      uint32
 	close     string
@@ -29,7 +29,7 @@ type paceFlags struct {
 func (k *paceFlags) add(c *cobra.Command) {
 	f := c.Flags()
 	f.Uint32Var(&k.rate, "rate", 0, "move this `NUMBER` of devices per second (default 100)")
-	choiceFlag(c, &k.close, "close", "", "what happens to the sessions of moved devices: disconnect ends them without the will (default), close ends them and the broker publishes the will, "+
+	choiceFlag(c, &k.close, "close", "", "what happens to the connections of moved devices: disconnect ends them without the will (default), close ends them and the broker publishes the will, "+
 		"next_connect leaves them until the device reconnects", "disconnect", "close", "next_connect")
 	f.StringArrayVar(&k.waves, "wave", nil, "move a `SHARE` first and wait, such as 1%:10m; repeat it for more waves with growing shares; the rest follows the last one")
 	f.StringVar(&k.window, "window", "", "move only at this `TIME` of day in UTC, such as 22:00-05:00")
@@ -91,8 +91,17 @@ func (a *app) moveStart() *cobra.Command {
 and reconnect to their new cluster.
 
 Devices must meet all of the given conditions. A file with keys is CSV with a column named key, NDJSON, or one key per line.
+It can have 1,000,000 keys. A heading such as "Device ID" above plain keys is an error: call it key.
 
-The move stops itself if more than 5 % (and at least 20) of the connected devices are refused or do not arrive, or if no node of the target is up.`,
+Devices stay if they are pinned, belong to another move, or match a rule that sends them elsewhere. Blocked devices move
+and stay blocked. Rules are checked against a device's connection; for an offline one, the rule that matched last
+counts. The check can miss a rule that is newer than the connection and has a wildcard on server name, certificate name
+or user name. Such a rule sends its devices back.
+
+The rate is for all gateways together, and --close-rate and --stop-closing of "turnout settings set" apply too. A dry
+run assumes that devices reconnect after a second. It exits with 1 if nothing would move or the target does not answer.
+
+The move stops itself if devices do not arrive: see "turnout move --help".`,
 		Example: `  turnout move start --from west --to east --dry-run
   turnout move start --from west --to east --pattern 'pump-*' --rate 20 --follow
   turnout move start --to east --keys pumps.csv --wave 1%:10m --wave 10%:1h --window 22:00-05:00`,
@@ -287,7 +296,15 @@ func (a *app) clusterRebalance() *cobra.Command {
 	c := &cobra.Command{
 		Use: "rebalance CLUSTER", Short: "Spread the devices of a cluster over its nodes again, for example after adding one", Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeCluster(0),
 		Long: `Spread the devices of a cluster over its nodes again, for example after adding one. Only devices that another node should have are moved, at a rate. It is a move
-like others: see turnout move.`,
+like others: see turnout move. The dry run exits with 0 even if nothing has to move.
+
+A device whose rule names a node goes there, unless that node takes no devices. Devices stay if they are pinned, or if
+their rule names another cluster or refuses them. Pins and rules count towards the share of their node. For rules on
+more than the key, the rule that matched last counts. If the record names none, the device stays if such a rule names
+its node.
+
+A cluster with ring algorithm 1 changes to rendezvous hashing, also if no device moves or it is not sticky. Devices
+without a binding may then get another node. A revert returns the devices and keeps the new ring.`,
 		Example: `  turnout cluster rebalance west --dry-run
   turnout cluster rebalance west --rate 20 --follow`,
 	}

@@ -21,8 +21,28 @@ const (
 )
 
 func (a *app) topicCommand() *cobra.Command {
-	return group("topic", "Shared topics: messages that reach subscribers at every broker",
+	c := group("topic", "Shared topics: messages that reach subscribers at every broker",
 		a.topicShare(), a.topicList(), a.topicShow(), a.topicUnshare())
+	c.Long = `Gateways copy the messages of a shared topic between its brokers, with their MQTT 5 properties and the user property
+turnout-copy. A message on a device topic goes only to that device's broker, or to all if that is unknown. Applications
+may publish on a shared topic whatever --other-topics says.
+
+Whenever a gateway connects to a broker, it compares up to 128 MiB of retained values with those of another, and copies
+the difference at 800 a second. Subscribers see those copies as messages. That fills a new or emptied broker. EMQX drops
+values beyond 1,000 a second and lists them late when busy, so the gateway also compares ten seconds after a faster
+burst, and watches an empty listing for two minutes. Retained values can still differ:
+
+  - Values from before the sharing spread too. Where they conflict, each broker keeps its own until the next publish.
+    A broker that joins later takes the values of the others.
+  - If two clients write at once, all brokers end with the value that the gateway got last, unless one has a backlog.
+    One broker delivers that value twice, EMQX up to ten seconds later.
+  - A broker catches up on deletions that it missed, unless another gateway had copied them.
+  - A deletion that no gateway saw does not cross. The value can come back, as when you share the topic again.
+  - Values on the topics of known devices are not filled in; they follow with --carry-sessions. The publisher's broker
+    keeps its value even after a newer one from elsewhere, and a device that moves there without carrying finds it.
+
+"turnout topic show" warns of conflicts and missed deletions.`
+	return c
 }
 
 func (a *app) topicShare() *cobra.Command {
@@ -35,7 +55,17 @@ the listed clusters, by default all, and their independent nodes. Put the filter
 The gateway first logs in at each member and subscribes. If a broker refuses, nothing is stored. A broker that cannot be
 reached is only a warning. The login needs the rights to subscribe and to publish on the filter.
 
-If the filter is shared already, settings without a flag stay as they are, and a stopped sharing starts again.`,
+If the filter is shared already, settings without a flag stay as they are, and a stopped sharing starts again.
+
+You can share 64 filters between 128 members, with messages of up to 16 MiB. Overlapping filters give one copy, and one
+of them must include all clusters of the other. EMQX's default rules refuse the filter #. The gateway's client IDs begin
+with turnout-share-, and brokers keep its sessions for a day, unless you unshare the topic.
+
+A bridge of your own between two members stops the sharing. With MQTT 3.1.1, subscribers can get thousands of repeats
+first, because such a bridge shows only as a message that repeats: every 100 ms at one member, or every 500 ms at
+several. To tell that from a device that repeats its payload, the gateway delays the topic for about four repeats, and
+at least 60 ms. If the device then waits, it delays the whole filter for about six. The pause between such tests grows
+to a minute.`,
 		Example: `  turnout topic share 'groups/#'
   turnout topic share 'devices/+/inbox' --clusters west,east --credential file:/run/secrets/share`,
 	}
@@ -169,6 +199,15 @@ func (a *app) topicShow() *cobra.Command {
 	c := &cobra.Command{
 		Use: "show FILTER", Short: "Show a shared topic, and its state at each broker",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeSharedTopic,
+		Long: `Show a shared topic, the gateway that copies it, and its state at each broker.
+
+MISSED counts copies that a broker refused, or that waited 10 s for it in vain. While the gateways are split, two of
+them compete for about 10 s, and some messages count as missed although the other gateway delivers them. If a broker
+refuses the gateway's login, the messages that are published there wait in its queue, also those of applications.
+
+DROPPED counts messages that a broker dropped from the gateway's queue. Only Mosquitto's can be counted, when the next
+message comes. For any broker, a queue of about 1,000 after a reconnect, or at any time at EMQX, raises the alarm
+shared_topic_loss. A longer queue gives only a warning, so an overflow at another limit can pass without an alarm.`,
 	}
 	return a.readCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		s, err := cl.SharedTopic(ctx, args[0])
