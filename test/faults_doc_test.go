@@ -11,9 +11,9 @@ import (
 // named finds what stands in backquotes: names of tests, and behind them in parentheses their package.
 var named = regexp.MustCompile("`((?:Test|Fuzz)[A-Za-z0-9_]*)`|\\(`([a-z0-9/]+)`\\)")
 
-// TestFaultsAreTested holds docs/reference/faults.md to the tree: each row of its tables names tests, and each of those is in the package that it names.
+// TestFaultsAreTested holds docs/development/faults.md to the tree: each row of its tables names tests, and each of those is in the package that it names.
 func TestFaultsAreTested(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join("..", "docs", "reference", "faults.md"))
+	text, err := os.ReadFile(filepath.Join("..", "docs", "development", "faults.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,21 +35,21 @@ func TestFaultsAreTested(t *testing.T) {
 			}
 			for _, name := range waiting {
 				if !strings.Contains(testsOf(t, packages, m[2]), "\nfunc "+name+"(") {
-					t.Errorf("docs/reference/faults.md:%d: there is no %s in %s", i+1, name, m[2])
+					t.Errorf("docs/development/faults.md:%d: there is no %s in %s", i+1, name, m[2])
 				}
 				found++
 			}
 			waiting = nil
 		}
 		if len(waiting) > 0 {
-			t.Errorf("docs/reference/faults.md:%d: %v stand without a package", i+1, waiting)
+			t.Errorf("docs/development/faults.md:%d: %v stand without a package", i+1, waiting)
 		}
 		if found == 0 {
-			t.Errorf("docs/reference/faults.md:%d: the row names no test", i+1)
+			t.Errorf("docs/development/faults.md:%d: the row names no test", i+1)
 		}
 	}
 	if rows < 30 {
-		t.Errorf("docs/reference/faults.md has %d rows; is it still a table?", rows)
+		t.Errorf("docs/development/faults.md has %d rows; is it still a table?", rows)
 	}
 }
 

@@ -8,5 +8,5 @@
 //	history   what each of them writes down
 //	checker   the judgement, also of what gateways reported
 //
-// TestChaos, behind the build tag chaos, puts them together; everything else is tested without docker. docs/reference/chaos.md says how to run it.
+// TestChaos, behind the build tag chaos, puts them together; everything else is tested without docker. docs/development/chaos.md says how to run it.
 package chaos

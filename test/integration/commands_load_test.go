@@ -23,7 +23,7 @@ import (
 var batchDevices = flag.Int("batch-devices", 90, "connected devices in TestCommandBatchLoad")
 
 // TestCommandBatchLoad sends numbered commands to devices on three gateways and three Mosquitto clusters. It checks
-// outcomes and order at the devices, and logs the rate and the memory of the sending gateway: see docs/tasks/commands.md.
+// outcomes and order at the devices, and logs the rate and the memory of the sending gateway: see docs/development/benchmarks.md.
 func TestCommandBatchLoad(t *testing.T) {
 	t.Parallel()
 	w := newCommandWorld(t)

@@ -205,16 +205,23 @@ func TestRefusedValueNeedNotArrive(t *testing.T) {
 }
 
 func TestManualHasTheExcusesAndGroups(t *testing.T) {
-	text, err := os.ReadFile("../../docs/reference/one-broker.md")
+	text, err := os.ReadFile("../../docs/development/one-broker.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+	guarantees, err := os.ReadFile("../../docs/reference/guarantees.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	// Operators do not know this test's words for sessions and time.
+	forOperators := strings.NewReplacer("lasting session", "persistent session", "of a round in which", "from a time when")
 	table := "|---|---|\n"
 	for _, e := range excuses {
-		table += fmt.Sprintf("| %s | %s |\n", e.told, e.covers)
+		table += fmt.Sprintf("| %s | %s |\n", e.told, forOperators.Replace(e.covers))
 	}
-	if _, section, _ := strings.Cut(string(text), "## Differences from one broker"); !strings.Contains(section, table+"\n") {
-		t.Errorf("the manual must have exactly this table:\n%s", table)
+	_, section, _ := strings.Cut(string(guarantees), "## Differences from one broker")
+	if !strings.Contains(section, table+"\n") {
+		t.Errorf("guarantees.md must have exactly this table:\n%s", table)
 	}
 	for _, role := range AllRoles {
 		if !strings.Contains(string(text), "| `"+string(role)+"` |") {

@@ -10,7 +10,7 @@ import (
 const orderedOutage = 9 * time.Second
 
 // excuses are the only reasons for which Turnout may differ from one broker. In each of them, somebody was told.
-// docs/reference/one-broker.md has the same table.
+// docs/reference/guarantees.md has the same table.
 var excuses = []struct {
 	told, covers string
 	applies      func(evidence) bool

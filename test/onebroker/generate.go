@@ -9,7 +9,7 @@ import (
 // Group names steps that Turnout does not yet handle like one broker. Histories have them only on request.
 type Group string
 
-// SharedTopics is a group. docs/reference/one-broker.md lists its steps.
+// SharedTopics is a group. docs/development/one-broker.md lists its steps.
 const SharedTopics Group = "shared-topics"
 
 // Groups are all groups.

@@ -9,7 +9,7 @@ import (
 // Role is a kind of backend that some histories have.
 type Role string
 
-// The roles. docs/reference/one-broker.md describes them.
+// The roles. docs/development/one-broker.md describes them.
 const (
 	Collector Role = "collector"
 	Forgetter Role = "forgetter"

@@ -23,7 +23,7 @@ import (
 
 const maxSecretBytes = 4 << 10
 
-// serviceRequest is the body that the operator's channel service gets. docs/reference/command-channels.md describes it.
+// serviceRequest is the body that the operator's channel service gets. "turnout help channel-http" describes it.
 type serviceRequest struct {
 	ID            string          `json:"id"`
 	Key           fsm.DeviceKey   `json:"key"`
