@@ -79,7 +79,7 @@ func checkApplicationTopic(x *client.Application, topic string) client.Applicati
 func (a *API) checkApplicationDevice(ctx context.Context, x *client.Application, key fsm.DeviceKey) (out []client.ApplicationCheck) {
 	live, err := a.opts.Sessions.ListSessions(ctx, SessionQuery{Key: key, Limit: maxCheckedSessions})
 	if err != nil || live.Partial || live.NextCursor != "" {
-		out = append(out, newCheck("unknown", "not all sessions of the device could be checked"))
+		out = append(out, newCheck("unknown", "not all connections of the device could be checked"))
 	} else if len(live.Items) == 0 {
 		out = append(out, newCheck("failed", "the device is not connected; its log may say why"))
 	}

@@ -50,7 +50,7 @@ func (a *API) deleteStoredSession(ctx context.Context, in *deleteStoredSessionIn
 		return nil, err
 	}
 	if live.Partial || live.NextCursor != "" {
-		return nil, conflict("not all sessions of the device are known, so nothing was deleted; try again when all gateways answer")
+		return nil, conflict("not all connections of the device are known, so nothing was deleted; try again when all gateways answer")
 	}
 	clientID := ""
 	for _, s := range live.Items {
