@@ -46,13 +46,17 @@ type SessionChange struct {
 	Login LoginDigest `cbor:"15,keyasint,omitempty"`
 	// Marker replaces LeftPlace.Marker, with an Outcome.
 	Marker uint32 `cbor:"16,keyasint,omitempty"`
+	// Crossed sets LeftPlace.Crossed for all former places, if the session is at At.
+	Crossed bool `cbor:"17,keyasint,omitempty"`
 }
 
 // DropLevel7 clears the fields that earlier feature levels do not have.
-func (c *SessionChange) DropLevel7() { c.From, c.Copied, c.Login, c.Marker = Place{}, Place{}, 0, 0 }
+func (c *SessionChange) DropLevel7() {
+	c.From, c.Copied, c.Login, c.Marker, c.Crossed = Place{}, Place{}, 0, 0, false
+}
 
 func (c SessionChange) needsLevel7() bool {
-	return c.From != Place{} || c.Copied != Place{} || c.Login != 0 || c.Marker != 0
+	return c.From != Place{} || c.Copied != Place{} || c.Login != 0 || c.Marker != 0 || c.Crossed
 }
 
 // Kind implements Command.
@@ -186,7 +190,9 @@ func (t *Topology) editSession(devices *deviceTable, c *SessionChange) (e sessio
 		e.changeSubscriptions(t, devices.sessions, c)
 	}
 	for i := range s.Left {
-		if l := &s.Left[i]; t.SharesSessions(l.Place, c.Left) {
+		l := &s.Left[i]
+		l.Crossed = l.Crossed || c.Crossed && t.SharesSessions(s.At, c.At)
+		if t.SharesSessions(l.Place, c.Left) {
 			if c.Outcome != 0 && (l.Outcome.Waiting() || !c.Outcome.Waiting()) { // two connections may report in any order
 				l.Outcome, l.Marker = c.Outcome, c.Marker
 			}

@@ -40,6 +40,9 @@ type LeftPlace struct {
 	// Marker names a message that a carry has left unacknowledged there, behind the queue. It is zero unless the device
 	// has acknowledged all that the broker sent it since. The next carry can then go on with that proof.
 	Marker uint32
+	// Crossed says that shared topics owe this session nothing more: all messages from before the device subscribed at
+	// its next place have crossed. It exists only while the session waits.
+	Crossed bool
 }
 
 // StoredSession says where the brokers keep the session of a device. A move changes the device's home, and leaves this

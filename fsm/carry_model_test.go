@@ -26,6 +26,7 @@ func (o operator) makeNoteSessions() Command {
 		if c := &note.Changes[len(note.Changes)-1]; o.tables.Topology().Features >= Level7 {
 			c.From, c.Copied = orZero(o, c.Left), orZero(o, o.pickPlace())
 			c.Login, c.Marker = orZero(o, DigestLogin(nil), DigestLogin([]byte("ana"))), orZero(o, o.Uint32())
+			c.Crossed = c.Marker%2 == 1
 		}
 	}
 	return note

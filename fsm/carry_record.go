@@ -5,8 +5,8 @@ import "encoding/binary"
 // sessionList holds the StoredSession of each slot of a device record. It is a string, so that rows stay comparable.
 //
 // An entry consists of uvarints: cluster, node, flags, set, the revert, the serials and the login if the flags say so,
-// and for each former place its cluster, node, outcomes with the marker above them and, after a failed copy, the
-// digests.
+// and for each former place its cluster, node, outcomes with the marker and leftCrossed above them and, after a failed
+// copy, the digests.
 type sessionList string
 
 // The flags of an entry. The two lowest bits are its phase.
@@ -23,6 +23,7 @@ const (
 	sessionLogin     = 1 << 12
 
 	markerShift = 8
+	leftCrossed = 1 << (markerShift + 32)
 
 	maxSessionListBytes = (1 + MaxOtherHomes) * (1 + MaxLeftPlaces) * (5*binary.MaxVarintLen64 + MaxOutdatedBytes)
 )
@@ -67,7 +68,7 @@ func (u *uvarints) nextSession() StoredSession {
 	for range min(flags>>sessionLeftShift&sessionLeftMask, MaxLeftPlaces) {
 		l, state := LeftPlace{Place: u.nextPlace()}, u.next()
 		l.Outcome, l.Retained = CarryOutcome(state%(1<<outcomeBits)), RetainedOutcome(uint8(state)>>outcomeBits)
-		l.Marker = uint32(state >> markerShift)
+		l.Marker, l.Crossed = uint32(state>>markerShift), state&leftCrossed != 0
 		if l.Retained == RetainedFailed {
 			l.Outdated = u.nextString()
 		}
@@ -115,6 +116,9 @@ func (s *StoredSession) append(dst []byte) []byte {
 	}
 	for _, l := range s.Left {
 		state := uint64(l.Outcome) | uint64(l.Retained)<<outcomeBits | uint64(l.Marker)<<markerShift
+		if l.Crossed && l.Outcome.Waiting() {
+			state |= leftCrossed
+		}
 		dst = binary.AppendUvarint(l.append(dst), state)
 		if l.Retained == RetainedFailed {
 			dst = append(binary.AppendUvarint(dst, uint64(len(l.Outdated))), l.Outdated...)

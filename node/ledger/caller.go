@@ -45,7 +45,7 @@ func (c *caller) tellAll(o order) <-chan error {
 		return c.orders.Submit(o, 1)
 	}
 	result := make(chan error, 1)
-	result <- errUnconfirmed
+	result <- errNotAsked
 	return result
 }
 

@@ -122,10 +122,16 @@ func TestSwitchWaitsForASharedTopicThatNobodyCarries(t *testing.T) {
 		w.Write(&fsm.PutSharedTopic{Filter: "rooms/#"})
 		w.fence.WatchGroups(func(fsm.Place) bool { return false })
 		id := w.tables.Topology().SharedTopics[0].ID
-		for carried, want := range map[uint64]error{id + 1: fsm.ErrMessagesKept, id: nil} {
+		for i, want := range []error{fsm.ErrMessagesKept, nil} {
+			carried := id + 1 - uint64(i)
 			w.fence.WatchShares(func(context.Context, []fsm.DeviceKey) ([]uint64, bool) { return []uint64{carried}, true })
 			if err := w.Switch(w.t.Context(), connectAt(east)); !errors.Is(err, want) {
 				w.t.Errorf("topic %d is shared and %d is carried: %v", id, carried, err)
+			}
+			time.Sleep(time.Second)
+			owner := connectAt(east).Owner
+			if left := w.tables.StoredSession(owner.Key, owner.Tenant).Left; left[0].Crossed != (want == nil) {
+				w.t.Errorf("after %v the former places are %+v", want, left)
 			}
 		}
 	})

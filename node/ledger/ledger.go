@@ -3,6 +3,7 @@ package ledger
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -54,6 +55,7 @@ type Ledger struct {
 var (
 	errStopped     = errors.New("the gateway is stopping")
 	errUnconfirmed = errors.New("a gateway did not confirm")
+	errNotAsked    = fmt.Errorf("%w: too many orders are queued", errUnconfirmed)
 	errElsewhere   = errors.New("the tables have the session at another broker")
 )
 
@@ -112,7 +114,25 @@ func (l *Ledger) confirmSwitch(ctx context.Context, c fsm.SessionChange) error {
 		_, err := transit.Call[transit.None](ctx, link, callConfirm, c)
 		return err
 	}
-	return awaitResult(ctx, l.caller.tellAll(order{Key: c.Owner.Key}))
+	result := l.caller.tellAll(order{Key: c.Owner.Key})
+	if len(l.tables.Topology().SharedTopics) > 0 {
+		result = l.noteCrossing(c, result)
+	}
+	return awaitResult(ctx, result)
+}
+
+// noteCrossing passes on the result of a switch, and records if the messages of all shared topics have crossed. That
+// needs neither the device nor the gateways that carry no topic.
+func (l *Ledger) noteCrossing(c fsm.SessionChange, result <-chan error) <-chan error {
+	noted := make(chan error, 1)
+	l.tasks.start(func(ctx context.Context) {
+		err := awaitResult(ctx, result)
+		if ctx.Err() == nil && !errors.Is(err, errNotAsked) && !errors.Is(err, fsm.ErrMessagesKept) {
+			l.writer.enqueue(fsm.SessionChange{Owner: c.Owner, At: c.At, Crossed: true}, nil)
+		}
+		noted <- err
+	})
+	return noted
 }
 
 func awaitResult(ctx context.Context, result <-chan error) error {

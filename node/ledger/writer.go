@@ -276,7 +276,7 @@ func mergeNotes(batch []*note) (changes []fsm.SessionChange) {
 	last := map[fsm.DeviceKey]int{}
 	for _, n := range batch {
 		onlySubscribes := !n.Connect && !n.Reset && !n.Incomplete && len(n.Unsubscribe) == 0 &&
-			n.Left == fsm.Place{} && n.Copied == fsm.Place{}
+			n.Left == fsm.Place{} && n.Copied == fsm.Place{} && !n.Crossed
 		if i, ok := last[n.Owner.Key]; ok && onlySubscribes {
 			if c := &changes[i]; c.Owner == n.Owner && c.At == n.At && c.Size()+n.size < fsm.MaxSubscriptionBytes {
 				c.Subscribe = slices.Concat(c.Subscribe, n.Subscribe)

@@ -147,7 +147,7 @@ func (sh *Share) appendFarewell(dst []byte, k *link) []byte {
 }
 
 // Flush waits until the messages that connected members have accepted so far have crossed. It reports whether they have.
-// switched are devices that have their subscriptions at a new place. Later messages from there need not reach the old one.
+// switched are devices that have their subscriptions at a new place. See [arrival].
 func (sh *Share) Flush(ctx context.Context, switched []fsm.DeviceKey) bool {
 	places := make([]fsm.Place, len(switched))
 	for i, key := range switched {
@@ -162,15 +162,18 @@ func (sh *Share) Flush(ctx context.Context, switched []fsm.DeviceKey) bool {
 		sh.arrived = map[fsm.DeviceKey]arrival{}
 	}
 	for i, key := range switched {
-		sh.arrived[key] = arrival{places[i], sh.arrivals}
+		last := sh.arrived[key]
+		sh.arrived[key] = arrival{places[i], sh.arrivals, last.skipped && last.at == places[i]}
 	}
 	return sh.awaitCrossings(ctx) && sh.ctx.Err() == nil // one that ends leaves messages to the next gateway
 }
 
-// arrival says that a device had subscribed at a place before the crossings after a number were published.
+// arrival says that a device had subscribed at a place before the crossings after a number were published. Those do
+// not wait for its former broker if that is down.
 type arrival struct {
-	at     fsm.Place
-	number uint64
+	at      fsm.Place
+	number  uint64
+	skipped bool // the former session has missed one of them, so it must get no later one
 }
 
 // flush is Flush for a caller that holds the session's lock.

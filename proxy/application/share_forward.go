@@ -161,8 +161,9 @@ func (sh *Share) sendCopies(key fsm.DeviceKey, messages []*message) {
 	first := messages[0]
 	var places []fsm.Leg
 	if !first.fixed && !isDeletion(first) { // any member may have a value to delete
+		// Without a place, all members get the message. At a session that the device has left, it would overtake others.
 		limit := sh.srv.timers.ask
-		if first.Retain {
+		if first.Retain || sh.srv.opts.Tables.StoredSession(key, fsm.Tenant{}).At.Cluster != 0 {
 			limit = sh.srv.timers.straggler
 		}
 		ctx, cancel := context.WithTimeout(sh.legsCtx, limit)
@@ -211,7 +212,7 @@ func (sh *Share) aimAtDevice(key fsm.DeviceKey, m *message, places []fsm.Leg) (l
 	// A device that is just arriving at the origin may have subscribed too late. It still fetches its former session,
 	// which keeps the order. If that broker stays down, the origin gets the message again.
 	if slices.Contains(places, c.origin.place) {
-		for _, former := range sh.listFormerPlaces(t, key, c) {
+		if former, needed := sh.findFormerPlace(t, key, c); needed {
 			l := sh.findLeg(former)
 			if l == nil || l.link == nil && (sh.isHopeless(l) || time.Until(m.deadline) < sh.srv.timers.hold/10) {
 				// The origin has kept a retained message, or a newer value. A device that arrived before this gateway took
@@ -237,22 +238,30 @@ func (sh *Share) aimAtDevice(key fsm.DeviceKey, m *message, places []fsm.Leg) (l
 	return legs
 }
 
-// listFormerPlaces returns the members at which a device still has a session, unless it had subscribed at its present
-// place before a message was published.
-func (sh *Share) listFormerPlaces(t *fsm.Topology, key fsm.DeviceKey, c *crossing) (places []fsm.Leg) {
+// findFormerPlace returns the member with the session that a device has left last, if that needs a copy of a message.
+//
+// The device fetches that session first. So the copies must have no gap, or a later one would overtake the message in
+// the gap. That is why the tables say when they end: the next gateway that carries the topic must not begin again.
+func (sh *Share) findFormerPlace(t *fsm.Topology, key fsm.DeviceKey, c *crossing) (_ fsm.Leg, needed bool) {
 	if !t.CarriesSessions() {
-		return nil
+		return fsm.Leg{}, false
 	}
-	stored, since := sh.srv.opts.Tables.StoredSession(key, fsm.Tenant{}), sh.arrived[key]
-	if since.at == stored.At && c.number > since.number {
-		return nil
-	}
-	for _, left := range stored.Left {
-		if former := t.ClusterByID(left.Cluster); left.Outcome.Waiting() && former != nil && former.Name.In(sh.topic.Clusters) {
-			places = append(places, former.LegOf(left.Node))
+	stored := sh.srv.opts.Tables.StoredSession(key, fsm.Tenant{})
+	for _, left := range slices.Backward(stored.Left) {
+		former := t.ClusterByID(left.Cluster)
+		if !left.Outcome.Waiting() || left.Crossed || former == nil || !former.Name.In(sh.topic.Clusters) {
+			continue
 		}
+		place, since := former.LegOf(left.Node), sh.arrived[key]
+		l := sh.findLeg(place)
+		if since.at.Cluster != 0 && since.at == stored.At && c.number > since.number && (since.skipped || l == nil || l.link == nil) {
+			since.skipped = true
+			sh.arrived[key] = since
+			break
+		}
+		return place, true
 	}
-	return places
+	return fsm.Leg{}, false
 }
 
 // spreadInOrder sends messages to all members, because their topic is that of a group or their device may be anywhere.

@@ -75,19 +75,40 @@ func TestDeviceTopicCrossesOnlyToItsDevice(t *testing.T) {
 	})
 }
 
+// carryToEast leaves a device with a waiting session at west, and returns its arrival at east.
+func (w *world) carryToEast(key fsm.DeviceKey) (arrival fsm.SessionChange) {
+	for _, name := range []fsm.ClusterName{"west", "east"} {
+		c := w.Topology().Cluster(name)
+		spec, at := c.Spec, fsm.Place{Cluster: c.ID, Node: c.Nodes[0].ID}
+		spec.CarrySessions = true
+		w.Write(&fsm.PutCluster{Name: name, Spec: spec})
+		w.Assign(key, name)
+		arrival = fsm.SessionChange{Owner: fsm.SessionOwner{Key: key, ClientID: string(key)}, At: at, Connect: true}
+		w.Write(&fsm.NoteSessions{Changes: []fsm.SessionChange{arrival}})
+	}
+	return arrival
+}
+
+// What only this gateway knows must not end the copies, because the next one would go on after a gap.
+func TestOnlyTheTablesEndTheCopiesForAnOldSession(t *testing.T) {
+	runShare(t, "devices/+/inbox", func(t *testing.T, w *world, sh *Share, _ *broker) {
+		arrival := w.carryToEast("e")
+		wantEqual(t, "flushed", sh.Flush(t.Context(), []fsm.DeviceKey{"e"}), true)
+		w.east.link().publish(1, "devices/e/inbox", "first")
+		w.west.link().acknowledge(w.west.link().expectMessage("first").ID)
+		w.east.link().expectAck(mqtt.PUBACK, 1, 0)
+		w.Write(&fsm.NoteSessions{Changes: []fsm.SessionChange{{Owner: arrival.Owner, At: arrival.At, Crossed: true}}})
+		w.east.link().publish(2, "devices/e/inbox", "second")
+		w.east.link().expectAck(mqtt.PUBACK, 2, 0)
+		w.west.link().expectSilence()
+	})
+}
+
 // The device has just failed over from west to east, and may have subscribed there after the message.
 func TestMessageAtTheNewBrokerSurvivesAnOutageOfTheOldOne(t *testing.T) {
 	for _, returns := range []bool{true, false} {
 		runShare(t, "devices/+/inbox", func(t *testing.T, w *world, sh *Share, _ *broker) {
-			for _, name := range []fsm.ClusterName{"west", "east"} {
-				c := w.Topology().Cluster(name)
-				spec, at := c.Spec, fsm.Place{Cluster: c.ID, Node: c.Nodes[0].ID}
-				spec.CarrySessions = true
-				w.Write(&fsm.PutCluster{Name: name, Spec: spec})
-				w.Assign("e", name)
-				arrival := fsm.SessionChange{Owner: fsm.SessionOwner{Key: "e", ClientID: "e"}, At: at, Connect: true}
-				w.Write(&fsm.NoteSessions{Changes: []fsm.SessionChange{arrival}})
-			}
+			w.carryToEast("e")
 			w.west.behave(behaviour{down: true})
 			w.west.link().Close()
 			pass(time.Millisecond)
