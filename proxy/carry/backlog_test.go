@@ -28,3 +28,15 @@ func TestLateOutcomeEndsTheBacklog(t *testing.T) {
 	west.grant(1)
 	device.expect(w.connack(true, 0), w.message(0, 0, "first"))
 }
+
+// West has restarted empty. The session that the carry creates there must not count as a backlog when the device returns.
+func TestSessionThatACarryCreatedDoesNotWait(t *testing.T) {
+	w := newWorld(t, mqtt.V5, 1)
+	w.Note(fsm.SessionChange{Owner: pump, At: w.place("east"), Connect: true}, nil)
+	w.unconfirmed.Store(true)
+	device, _ := w.arrive("east", true)
+	w.resume("west").send(w.connack(false, 0))
+	device.expect(w.connack(true, 0))
+	device.close()
+	w.expectOutcome("west", fsm.CarryDone)
+}

@@ -13,7 +13,7 @@ func (s *source) takePacket(p piece) {
 		s.proof.echo.noteMissed(p)
 	case s.state != draining, s.proof.takePacket(p):
 	case p.kind == mqtt.PUBLISH, p.kind == mqtt.PUBREL, p.kind == 0:
-		s.absent = false // whatever its CONNACK said
+		s.absent, s.recreated = false, false // whatever its CONNACK said
 		s.proof.noteMessage(p)
 		s.t.layer.add(&s.feed, p)
 	case p.more:
@@ -63,7 +63,9 @@ func (s *source) isWorthWaitingFor() bool {
 
 func (s *source) advanceDrain() {
 	t, waits, gone := s.t, &s.t.carrier.timing, s.t.layer.isGone()
-	s.proof.advance()
+	if s.proof.advance(); s.recreated {
+		s.askDialect() // for leave
+	}
 	if gone && !s.feed.isIdle() && s.proof.hasDeliveredQueue() && s.link.in.atBoundary() {
 		// Group messages have come since. Waiting for the next connection would not end, because more come meanwhile.
 		s.proof.sealed, s.proof.ignored, s.feed.queue, s.feed.bytes = true, true, nil, 0

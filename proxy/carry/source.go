@@ -37,6 +37,8 @@ type source struct {
 	accepted      bool // it has accepted the login
 	refusedBefore bool // it refused the login of an earlier connection
 	wasDown       bool // an earlier connection could not reach it, or a gateway kept messages for it
+	crossed       bool // shared topics owe it no message
+	recreated     bool // an attempt has found no session, and so has created an empty one
 	erased        bool // it has accepted a clean start
 	swept         bool // see sweep
 
@@ -76,7 +78,7 @@ func newSource(t *transfer, place fsm.Place, stored *fsm.StoredSession) *source 
 	for _, l := range stored.Left {
 		if l.Place == place {
 			s.refusedBefore, s.marker = l.Outcome == fsm.CarryRefused, l.Marker
-			s.wasDown = l.Outcome == fsm.CarryUnreachable
+			s.wasDown, s.crossed = l.Outcome == fsm.CarryUnreachable, l.Crossed
 			t.forgetMarker(l)
 		}
 	}
@@ -131,9 +133,9 @@ func (s *source) takeConnack(p piece) {
 		t.carrier.places.noteAnswer(s.place)
 		s.outage = time.Time{}
 		s.enter(draining)
-		if !s.accepted { // or the first attempt has created the session
-			s.denies = !connack.SessionPresent && t.connect.Version != mqtt.V31
-			s.absent, s.accepted = s.denies, true
+		denies := !connack.SessionPresent && t.connect.Version != mqtt.V31
+		if s.recreated = s.recreated || denies; !s.accepted { // or the first attempt has created the session
+			s.denies, s.absent, s.accepted = denies, denies, true
 		}
 		s.targetPing = t.layer.pingTarget()
 		s.proof.begin(cmp.Or(connack.ServerKeepAlive, t.connect.KeepAlive))
@@ -277,6 +279,11 @@ func (s *source) leave(outcome fsm.CarryOutcome) {
 		if !s.erased && (t.stranger || s.refusedBefore) {
 			s.outcome = fsm.CarryRefused // this login has yet to show that it may discard the queue
 		}
+	}
+	// Such a session has neither subscriptions nor messages. If it went on waiting, a device that returns to this broker
+	// would take new messages for an earlier queue, and get them first.
+	if s.recreated && s.question.speaksV5 && t.layer.isGone() && s.outcome.Waiting() {
+		s.outcome = s.judgeCarry()
 	}
 	if s.state == resuming || s.state == draining && (!s.proof.drained || !s.feed.isIdle()) {
 		t.restore.doubted = true

@@ -85,7 +85,7 @@ func (s *source) awaitsKept() bool {
 // subscribed there. If the gateway that carries the topic is silent, the next one needs several seconds to take over.
 func (s *source) awaitsShared() bool {
 	t := s.t
-	return s == t.holder && s.state == draining && !t.announced.IsZero() && !t.unordered && !t.isSwitched() &&
+	return !s.crossed && s.state == draining && !t.announced.IsZero() && !t.unordered && !t.isSwitched() &&
 		!t.hasPassed(t.carrier.timing.outage, t.announced)
 }
 

@@ -237,3 +237,24 @@ func TestLateSharedMessageComesBeforeNewerOnes(t *testing.T) {
 		device.expect(w.message(0, 0, "second"))
 	}
 }
+
+func TestNextConnectionWaitsForSharedMessagesToo(t *testing.T) {
+	for _, crossed := range []bool{false, true} {
+		w := newWorld(t, mqtt.V5, 1)
+		w.tables.Write(&fsm.PutSharedTopic{Filter: commands})
+		w.Note(fsm.SessionChange{Owner: pump, At: w.place("east"), Connect: true, Crossed: crossed}, nil)
+		w.unconfirmed.Store(true)
+		device, east := w.arrive("east", true)
+		w.resume("west").send(w.connack(true, 0))
+		device.expect(w.connack(true, 0))
+		await.True(t, "an empty queue", func() bool {
+			return w.inspect(func(t *transfer) bool { return t.sources[0].proof.caughtUp })
+		})
+		if east.send(w.message(0, 0, "new")); !crossed {
+			device.expectNothing()
+			device.expectNothing() // the first answer may have overtaken the message
+			w.shorten(&w.carrier.timing.outage)
+		}
+		device.expect(w.message(0, 0, "new"))
+	}
+}
