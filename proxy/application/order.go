@@ -72,10 +72,20 @@ func (l *leg) checkOrigin(p *packet.Publish) {
 	if other != nil || len(seen.legs) < maxOrigins {
 		seen.legs[topic] = l
 	}
-	if other != nil && other != l && (l.isBehind() || other.isBehind()) && s.srv.opts.Router.DeviceKey(string(p.Topic)) != "" &&
-		findShare(s.srv.opts.Tables.Topology(), p.Topic) == nil { // there any member may write to a device
+	if other == nil || other == l || !l.isBehind() && !other.isBehind() {
+		return
+	}
+	// On a shared topic any member may write to a device, so two legs alone do not show that it has changed brokers.
+	key := s.srv.opts.Router.DeviceKey(string(p.Topic))
+	if key != "" && (findShare(s.srv.opts.Tables.Topology(), p.Topic) == nil || l.wasLeftBy(key) || other.wasLeftBy(key)) {
 		s.noteMixUp()
 	}
+}
+
+// wasLeftBy reports whether the tables know the leg's broker as a former place of a device.
+func (l *leg) wasLeftBy(key fsm.DeviceKey) bool {
+	left := l.session.srv.opts.Tables.StoredSession(key, fsm.Tenant{}).Left
+	return slices.ContainsFunc(left, func(former fsm.LeftPlace) bool { return l.serves(former.Place) })
 }
 
 // noteMixUp reports the application here, and in its record, which outlasts this gateway. The caller holds s.mu.

@@ -18,12 +18,16 @@ func TestQueuesOfAMovedDeviceAreReported(t *testing.T) {
 		{name: "queued at two brokers", topic: "devices/meter/up", report: true},
 		{name: "a broker returns", topic: "devices/meter/up", after: 20 * time.Second, outage: true, report: true},
 		{name: "after a stall", topic: "devices/meter/up", after: 20 * time.Second, stall: true, report: true},
+		{name: "shared, to a carried device", topic: "devices/carried/inbox", report: true},
+		{name: "shared, from two members", topic: "devices/meter/inbox"},
 		{name: "live messages", topic: "devices/meter/up", after: 20 * time.Second},
 		{name: "a topic of many devices", topic: "up"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			runWorld(t, func(t *testing.T, w *world) {
 				w.Write(&fsm.RaiseFeatures{Level: fsm.Level7})
+				w.Write(&fsm.PutSharedTopic{Filter: "devices/+/inbox"})
+				w.carryToEast("carried")
 				app := w.connect(0, 0, persistent)
 				if pass(tc.after); tc.outage {
 					w.west.link().Close()

@@ -332,6 +332,10 @@ func (e evidence) hasOrderAlarm() bool {
 	namesIt := func(alarm string) bool {
 		return strings.HasPrefix(alarm, "application_order") && strings.Contains(alarm, `"`+e.Client+`"`)
 	}
+	// An application's messages to a device change brokers with the switch, which comes a moment after the CONNECT.
+	changesBrokers := func(c *Connection) bool {
+		return c.Began.After(e.sent.At) || e.history.findClient(e.sent.From).Application && c.Round == e.sent.Round
+	}
 	return e.Kind == Reordered && e.client.Application && slices.ContainsFunc(e.record.Alarms, namesIt) &&
-		slices.ContainsFunc(e.record.Connections[findOwner(e.Topic)], func(c *Connection) bool { return c.Began.After(e.sent.At) })
+		slices.ContainsFunc(e.record.Connections[findOwner(e.Topic)], changesBrokers)
 }
