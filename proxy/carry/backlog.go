@@ -37,6 +37,7 @@ func (t *transfer) findBacklog(left []fsm.LeftPlace) {
 }
 
 // advanceBacklog ends the backlog after a round of PINGREQ that began with all acknowledged and brought no message.
+// It also ends if the switch of an earlier connection is written late, because new messages then come to the target.
 func (t *transfer) advanceBacklog() {
 	b, l := &t.backlog, t.layer
 	if !b.flowing || l.isGone() {
@@ -44,7 +45,7 @@ func (t *transfer) advanceBacklog() {
 	}
 	awaitsOlder := slices.ContainsFunc(t.sources[:b.older], func(s *source) bool { return s.feed.blocking })
 	switch {
-	case t.unordered, t.hasPassed(t.carrier.timing.ack, t.greeted), t.isBacklogSettled():
+	case t.unordered, t.hasPassed(t.carrier.timing.ack, t.greeted), t.isBacklogSettled(), t.isSessionAt(t.arrival.At):
 		t.endBacklog()
 	case t.subscribed.IsZero(), b.ping > l.pongs, awaitsOlder, !l.target.isIdle():
 	case b.ping != 0 && b.received == l.received:

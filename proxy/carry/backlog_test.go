@@ -40,3 +40,15 @@ func TestSessionThatACarryCreatedDoesNotWait(t *testing.T) {
 	device.close()
 	w.expectOutcome("west", fsm.CarryDone)
 }
+
+// A frozen gateway writes the switch of the last connection after this one has begun.
+func TestLateSwitchEndsTheBacklog(t *testing.T) {
+	w := newWorld(t, mqtt.V5, 1)
+	w.Note(fsm.SessionChange{Owner: pump, At: w.place("east"), Connect: true}, nil)
+	device, west := w.arrive("west", true)
+	w.resume("east").send(w.connack(true, 0), w.message(0, 0, "first"))
+	w.Note(fsm.SessionChange{Owner: pump, At: w.place("west"), Connect: true}, nil)
+	west.send(w.message(1, 1, "second"))
+	west.grant(1)
+	device.expect(w.connack(true, 0), w.message(0, 0, "first"))
+}
