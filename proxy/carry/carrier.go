@@ -165,6 +165,7 @@ func (c *Carrier) Attach(a Arrival, pair *relay.Pair, answer []byte) []byte {
 	if len(from) > 0 && pair.Framer.AtBoundary() {
 		t := &transfer{
 			carrier: c, arrival: a, connect: connect, notes: n, arrived: arrived, resumed: connack.SessionPresent,
+			device:       pair.Device,
 			lostAtTarget: believed && !connack.SessionPresent && connect.Version != mqtt.V31 && topo.SharesSessions(stored.At, a.At),
 		}
 		t.start(pair.Upstream, answer[:length], answer[length:], from, stored)

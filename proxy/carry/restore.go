@@ -80,6 +80,7 @@ func (t *transfer) takeSuback(packet []byte) bool {
 	}
 	if sub := r.waiting[i].Subscription; ok && len(codes) == 1 && codes[0] < firstRefusal {
 		r.granted = append(r.granted, sub)
+		t.carrier.strikes.forget(step{t.arrival.Owner.Key, t.arrival.At, sub.Filter})
 	} else {
 		t.noteDenied(sub)
 	}

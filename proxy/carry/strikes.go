@@ -51,3 +51,12 @@ func (s *strikes) forbid(now time.Time, st step) bool {
 	defer s.mu.Unlock()
 	return now.Before(s.until) && s.counts[maphash.Comparable(s.seed, st)] >= maxStrikes
 }
+
+// forget clears a step that has succeeded, so that closes with other causes do not add up.
+func (s *strikes) forget(st step) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.counts) > 0 {
+		delete(s.counts, maphash.Comparable(s.seed, st))
+	}
+}

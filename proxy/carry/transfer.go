@@ -26,6 +26,7 @@ type transfer struct {
 	guessed      bool // its subscriptions are not all noted, so the device may never have had a session
 	diverted     bool // until the switch, gateways publish at the old place
 
+	device  *event.Conn // the relay owns it
 	loop    *event.Loop
 	timer   event.Timer
 	ctx     context.Context // of the calls to the ledger
@@ -171,6 +172,9 @@ func (t *transfer) limitHolding() {
 
 // blameLastStep notes what the transfer did before the target closed a connection that the device had not left.
 func (t *transfer) blameLastStep() {
+	if t.device.PeerEnded() {
+		return // the device has given up, and its next connection has probably taken the session over
+	}
 	strikes, key := &t.carrier.strikes, t.arrival.Owner.Key
 	if waiting := t.restore.waiting; len(waiting) > 0 {
 		strikes.add(t.loop.Now(), step{key, t.arrival.At, waiting[0].Filter})

@@ -118,6 +118,7 @@ func (l *layer) takePong() bool {
 	for _, s := range l.t.sources {
 		if s.targetPing == l.pongs {
 			s.separate = true
+			l.t.carrier.strikes.forget(step{key: l.t.arrival.Owner.Key, place: s.place})
 			return true
 		}
 	}
