@@ -1,6 +1,6 @@
 ---
 # Source: turnout/templates/poddisruptionbudget.yaml
-# One gateway at a time: with three voters two gone are no quorum, and each takes its sessions along.
+# One gateway at a time: with three voters two gone are no quorum, and each takes its connections along.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

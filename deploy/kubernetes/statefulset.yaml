@@ -1,6 +1,6 @@
 ---
 # Source: turnout/templates/statefulset.yaml
-# The gateways. The first three found the cluster and vote; every further replica serves devices all the same, and takes a vote when one is free.
+# The gateways. The first three found the installation and vote; every further replica serves devices all the same, and takes a vote when one is free.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -11,7 +11,7 @@ metadata:
 spec:
   replicas: 3
   serviceName: turnout-peers
-  # The three that found the cluster are ready together or not at all: started one after the other the first would wait for ever.
+  # The three that found the installation are ready together or not at all: started one after the other the first would wait for ever.
   podManagementPolicy: Parallel
   # An update takes one gateway at a time, and the next when the one before has been ready for so long.
   minReadySeconds: 15
@@ -104,7 +104,7 @@ spec:
             timeoutSeconds: 4
             failureThreshold: 60
           # Life is no more than that the process answers: without a leader, or with a disk that hangs, its devices are served, and a restart
-          # would end their sessions.
+          # would end their connections.
           livenessProbe:
             httpGet: {path: /healthz, port: admin, scheme: HTTPS}
             periodSeconds: 10

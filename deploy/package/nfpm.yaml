@@ -10,7 +10,7 @@ maintainer: Turnout maintainers <maintainers@turnout-mqtt.example>
 license: Apache-2.0
 description: |-
   MQTT gateway that places devices on broker clusters.
-  Gateways form a cluster of their own and replicate the assignment of devices.
+  Gateways replicate the assignment of devices among themselves.
 contents:
   - {src: "${STAGE}/usr", dst: /usr, type: tree, expand: true}
   - {dst: /etc/turnout, type: dir, file_info: {mode: 0750, owner: root, group: turnout}}

@@ -67,9 +67,9 @@ await_result() {
 	done
 }
 
-# hand_over has the gateway pass its sessions to the new program. After a failure the operator decides about a restart.
+# hand_over has the gateway pass its connections to the new program. After a failure the operator decides about a restart.
 hand_over() {
-	say "handing the sessions over to the new program"
+	say "handing the connections over to the new program"
 	invocation=$(read_property InvocationID)
 	await_result "" || return 0 # the gateway ignores the signal during another upgrade
 	if ! systemctl kill --kill-who=main --signal=USR2 turnout.service; then
@@ -151,7 +151,7 @@ elif systemctl is-active --quiet turnout.service; then
 	elif can_hand_over; then
 		hand_over
 	else
-		say "restarting the gateway, because it cannot hand its sessions over; it ends them at shutdown.close_rate first"
+		say "restarting the gateway, because it cannot hand its connections over; it ends them at shutdown.close_rate first"
 		service restart
 	fi
 fi

@@ -1,5 +1,5 @@
 # A gateway that serves this machine alone: it listens on loopback, so it needs neither TLS nor tokens.
-# /usr/share/doc/turnout/docs/reference/configuration.md explains every key, and /usr/share/doc/turnout/examples has a gateway of a cluster.
+# /usr/share/doc/turnout/docs/reference/configuration.md explains every key, and /usr/share/doc/turnout/examples has one gateway of three.
 # Check a change with `turnout config check /etc/turnout/turnout.yaml`, then `systemctl restart turnout`.
 name: gw-1
 data_dir: /var/lib/turnout

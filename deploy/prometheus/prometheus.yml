@@ -1,5 +1,5 @@
 # Prometheus for the gateways of deploy/compose.yaml; with other targets for any others. The job is called turnout, which the alert rules ask
-# for, and one job is one cluster of gateways.
+# for, and one job is one installation.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -1,5 +1,7 @@
 # /etc/turnout/turnout.yaml of one gateway of three on hosts of their own, behind the load balancer of deploy/haproxy.cfg or deploy/nginx.conf.
-# What differs from host to host: name, peer.advertise, peer.gossip_advertise and the files of peer.tls. docs/reference/configuration.md has every key.
+# Adapt name, peer.advertise and peer.gossip_advertise on each host, and peer.join and trusted for your network.
+# Without a load balancer, delete proxy_protocol and trusted: with them, the gateway accepts no direct connection.
+# Then run `turnout config check` on this file. docs/reference/configuration.md has every key.
 name: gw-1
 data_dir: /var/lib/turnout
 listeners:
@@ -23,7 +25,7 @@ peer:
   gossip_keys_file: /etc/turnout/gossip.keys
   join: ["gw-1.turnout.internal:7401", "gw-2.turnout.internal:7401", "gw-3.turnout.internal:7401"]
   expect: 3
-# 50000 sessions / 500 a second + 10 s = 110 s, and a quarter more. TimeoutStopSec of the unit is 5 s over timeout.
+# 50000 connections / 500 a second + 10 s = 110 s, and a quarter more. TimeoutStopSec of the unit is 5 s over timeout.
 shutdown: {delay: 10s, close_rate: 500, timeout: 2m20s}
 log: {format: json}
 # Scheduled backups. The unit lets the gateway write this directory; docs/tasks/backup.md says how to use another one.

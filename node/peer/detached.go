@@ -152,7 +152,7 @@ func (m *membership) describeOtherCluster() (text string, stop bool) {
 	switch {
 	case d.sign == signDialed:
 		return fmt.Sprintf("%s, but this gateway started without its data, so it refuses devices; to join, %s "+
-			"(if it held the CA, see docs/getting-started/invites.md); %s", signDialed, adviceJoin, separate), true
+			"(if it held the CA, see docs/tasks/security.md); %s", signDialed, adviceJoin, separate), true
 	case d.sign != "":
 		return fmt.Sprintf("%s, but this gateway started without its data, so it refuses devices; "+
 			"if it was the only gateway, run turnout snapshot restore; to join the others, %s; %s",

@@ -4,7 +4,6 @@ package deploy
 
 import (
 	"context"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,25 +16,6 @@ func render(t *testing.T, ctx context.Context, options ...string) (dir, out stri
 	dir = t.TempDir()
 	out, err = run(ctx, file(), "make", "kubernetes", "KUBERNETES="+dir, "HELMFLAGS="+strings.Join(options, " "))
 	return dir, out, err
-}
-
-// texts are the files of a directory by their path in it.
-func texts(t *testing.T, dir string) map[string]string {
-	t.Helper()
-	out := map[string]string{}
-	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return err
-		}
-		b, err := os.ReadFile(path)
-		name, _ := filepath.Rel(dir, path)
-		out[name] = string(b)
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return out
 }
 
 // TestKubernetesIsRendered wants deploy/kubernetes to be what the chart makes today. `make kubernetes` brings it up to date.

@@ -24,7 +24,7 @@ var (
 const firstCluster = "docs/getting-started/first-cluster.md"
 
 // tutorials start their own gateways.
-var tutorials = []string{firstCluster, "docs/getting-started/secure-cluster.md"}
+var tutorials = []string{firstCluster}
 
 // elsewhere are the pages whose commands need more than a shell and brokers. Other tests of this package start what they describe.
 var elsewhere = []string{
@@ -88,7 +88,7 @@ func runManual(t *testing.T, examples []manualExample) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	script := strings.NewReplacer("make build\n", "", "/tmp/first", dir, "/tmp/secure", dir).Replace(exampleScript(examples))
+	script := strings.NewReplacer("make build\n", "", "/tmp/first", dir).Replace(exampleScript(examples))
 	path := filepath.Join(t.TempDir(), "manual.sh")
 	// As on a user's Debian: no directory of root's programs in the PATH, and the package's mosquitto on its port.
 	text := "set -e\nip link set lo up\n(/usr/sbin/mosquitto -p 1883 >/dev/null 2>&1 &)\nPATH=\"$PWD/bin:/usr/local/bin:/usr/bin:/bin\"\ncd '" + dir + "'\n" +

@@ -3,11 +3,7 @@
 package deploy
 
 import (
-	"os"
-	"path/filepath"
-	"regexp"
 	"runtime"
-	"strings"
 	"testing"
 )
 
@@ -21,31 +17,6 @@ func TestReleasedFilesHaveNoDeadLinks(t *testing.T) {
 	m.run("promtool check rules /usr/share/turnout/prometheus/alerts.yaml")
 	m.run("python3 -m json.tool /usr/share/turnout/grafana/turnout.json")
 
-	named := regexp.MustCompile(`\bdocs/[\w/-]+\.md`) // in runbooks, comments and examples
-	for _, root := range []string{m.path("/usr/share/doc/turnout"), m.path("/run/archive")} {
-		followed := 0
-		follow := func(from string, target ...string) {
-			followed++
-			if _, err := os.Stat(filepath.Join(target...)); err != nil {
-				t.Errorf("%s: %v", from, err)
-			}
-		}
-		for name, text := range texts(t, root) {
-			if name == "turnout" {
-				continue
-			}
-			for _, page := range named.FindAllString(text, -1) {
-				follow(name, root, page)
-			}
-			for _, found := range link.FindAllStringSubmatch(withoutCode(text), -1) {
-				target, _, _ := strings.Cut(found[1], "#")
-				if filepath.Ext(name) == ".md" && !strings.Contains(target, "://") {
-					follow(name, root, filepath.Dir(name), target)
-				}
-			}
-		}
-		if followed < 100 {
-			t.Errorf("%s has only %d links", root, followed)
-		}
-	}
+	checkShippedLinks(t, m.path("/usr/share/doc/turnout"))
+	checkShippedLinks(t, m.path("/run/archive"))
 }

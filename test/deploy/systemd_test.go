@@ -46,7 +46,7 @@ func TestUnitFitsItsConfiguration(t *testing.T) {
 	}
 	for _, name := range namedFiles(cfg) {
 		if !strings.HasPrefix(name, "/etc/turnout/") {
-			t.Errorf("%s is not where docs/getting-started/secure-cluster.md puts it", name)
+			t.Errorf("%s is not where docs/tasks/security.md puts it", name)
 		}
 	}
 	for _, command := range []string{u["ExecStart"][0], u["ExecStartPre"][0]} {

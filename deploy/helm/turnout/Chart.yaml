@@ -1,6 +1,6 @@
 apiVersion: v2
 name: turnout
-description: A cluster of MQTT gateways in front of your broker clusters
+description: MQTT gateways in front of your broker clusters
 type: application
 version: 0.3.0
 # The release of the image that image.tag stands for when it is empty.

@@ -7,9 +7,13 @@ replicas: 3
 updateWhileDegraded: false
 
 # The zone of each pod, by its number: [eu-1a, eu-1b, eu-1c]. Empty: the zone of its node, from Kubernetes 1.35 on.
+# Gateways spread their votes over zones, which matters with more than three replicas. The list does not place the pods,
+# so write it once they run. A zonal volume keeps each pod in its zone.
 zones: []
 
-# Set this for a release named "turnout" before you install another release in its namespace.
+# Set this for a release named "turnout" before you install another release in its namespace, because it otherwise
+# selects all gateways there. Each release is an installation with its own Secrets and Prometheus job. Its certificates
+# need its names: east-turnout-0 and east-turnout-admin for the release "east".
 sharedNamespace: false
 
 image:
@@ -51,14 +55,15 @@ listeners:
   # - name: apps
   #   port: 1884
   #   config: {role: application, clusters: ["*"], users: [backend]}
-  #   public: false   # true puts it on the devices' load balancer too
+  #   public: false   # true puts it on the devices' load balancer too. With service.type ClusterIP, both Services have it
 
 service:
   type: LoadBalancer # or NodePort or ClusterIP
   ipFamilyPolicy: "" # PreferDualStack or RequireDualStack: IPv4 and IPv6. Empty: the first family of the cluster
   annotations: {}
   loadBalancerSourceRanges: [] # networks that may connect; empty: all
-  # With Local, the devices' own addresses reach the gateways, for the budgets by source and the logs.
+  # With Local, the devices' own addresses reach the gateways, for limits per source and the logs.
+  # If your load balancer sends the PROXY header instead, see `config` under `listeners`.
   externalTrafficPolicy: Local
 
 api:
@@ -71,16 +76,23 @@ peer:
 brokers:
   secretName: turnout-brokers # credentials of the brokers' management APIs, one file each; may be missing
 
-# How a gateway stops. The chart computes shutdown.timeout and terminationGracePeriodSeconds from this and maxSessions.
+# How a gateway stops. The chart computes shutdown.timeout and terminationGracePeriodSeconds from this and maxSessions:
+#   timeout      = 1.25 * (delaySeconds + maxSessions / closeRate), by default 163 s
+#   grace period = quorumWaitSeconds + timeout + 5 s, by default 768 s
+# With 2000000 connections a stop may take 84 minutes. Raise closeRate as far as your brokers can take the reconnects,
+# and raise resources too.
 maxSessions: 50000
 shutdown:
   # How long devices may still be sent to a gateway that stops. It has to be longer than the load balancer needs to notice: GKE takes 24 s with
   # externalTrafficPolicy: Local.
   delaySeconds: 30
-  closeRate: 500 # sessions that are closed in a second
+  closeRate: 500 # connections that are closed per second
   # How long a gateway that is told to stop keeps running while another voter is down and the quorum depends on it.
+  # This covers updates, `kubectl rollout restart` and `helm rollback`, to which the PodDisruptionBudget does not apply.
+  # Deleting all pods does not wait.
   quorumWaitSeconds: 600
 
+# At most one gateway is evicted at a time.
 podDisruptionBudget:
   enabled: true
 

@@ -20,7 +20,7 @@ spec:
       scheme: https
       path: /metrics
       interval: 15s
-      # The alert rules and the dashboard take one job for one cluster of gateways.
+      # The alert rules and the dashboard take one job for one installation.
       relabelings:
         - action: replace
           sourceLabels: [__meta_kubernetes_namespace]

@@ -92,7 +92,7 @@ func (s *Service) askAuthority(ctx context.Context, req inviteRequest) (out invi
 		return out, errRemoved
 	}
 	var failure error = fsm.NewError(fsm.CodeConflict, "", "no gateway with the authority's key answers: "+
-		"start it, or replace the authority as docs/getting-started/invites.md describes")
+		"start it, or replace the authority as docs/tasks/security.md describes")
 	for _, m := range s.describeCluster().Members {
 		if !m.Alive || s.isRemoved(m.ID) {
 			continue

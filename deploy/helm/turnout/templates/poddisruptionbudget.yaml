@@ -1,5 +1,5 @@
 {{- if .Values.podDisruptionBudget.enabled }}
-# One gateway at a time: with three voters two gone are no quorum, and each takes its sessions along.
+# One gateway at a time: with three voters two gone are no quorum, and each takes its connections along.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -10,7 +10,7 @@
 {{- $quorumWait := int (dig "quorumWaitSeconds" 600 .Values.shutdown) }}
 {{- $backupMount := include "turnout.backupMount" . }}
 {{- $backupClaim := and $backupMount (.Values.backup).existingClaim }}
-# The gateways. The first three found the cluster and vote; every further replica serves devices all the same, and takes a vote when one is free.
+# The gateways. The first three found the installation and vote; every further replica serves devices all the same, and takes a vote when one is free.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -20,7 +20,7 @@ metadata:
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-peers
-  # The three that found the cluster are ready together or not at all: started one after the other the first would wait for ever.
+  # The three that found the installation are ready together or not at all: started one after the other the first would wait for ever.
   podManagementPolicy: Parallel
   # An update takes one gateway at a time, and the next when the one before has been ready for so long.
   minReadySeconds: 15
@@ -136,7 +136,7 @@ spec:
             timeoutSeconds: 4
             failureThreshold: 60
           # Life is no more than that the process answers: without a leader, or with a disk that hangs, its devices are served, and a restart
-          # would end their sessions.
+          # would end their connections.
           livenessProbe:
             httpGet: {path: /healthz, port: admin, scheme: HTTPS}
             periodSeconds: 10
