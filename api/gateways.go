@@ -9,10 +9,10 @@ import (
 )
 
 func (a *API) registerGateways() {
-	register(a, RoleRead, read("list-gateways", "/v1/gateways", "List the gateways of the cluster, as this one sees them"), a.listGateways)
-	register(a, RoleAdmin, op("delete-gateway", http.MethodDelete, "/v1/gateways/{gateway}", "Remove a gateway from the cluster for good"), a.deleteGateway)
+	register(a, RoleRead, read("list-gateways", "/v1/gateways", "List the gateways, as this one sees them"), a.listGateways)
+	register(a, RoleAdmin, op("delete-gateway", http.MethodDelete, "/v1/gateways/{gateway}", "Remove a gateway for good"), a.deleteGateway)
 	drain := op("drain-gateway", http.MethodPost, "/v1/gateways/{gateway}/drain",
-		"Drain a gateway: it closes its sessions gradually and stops; the answer comes when the drain has started")
+		"Drain a gateway: it closes its connections gradually and stops; the answer comes when the drain has started")
 	drain.DefaultStatus = http.StatusAccepted
 	register(a, RoleOperate, drain, a.drainGateway)
 	register(a, RoleRead, get("get-status", "/v1/status", "Get the state of this gateway and its tables"), a.getStatus)

@@ -27,7 +27,12 @@ type Upgrader interface {
 func (a *API) registerUpgrades() {
 	const path = "/v1/gateways/{gateway}/upgrade"
 	start := op("upgrade-gateway", http.MethodPost, path, "Make a gateway start the program at its own path and "+
-		"hand it the listeners and sessions; the answer comes when the upgrade has started")
+		"hand it the listeners and connections; the answer comes when the upgrade has started")
+	start.Description = "The request has no body and cannot name a program. Poll `GET` on the same path until " +
+		"`upgrade.state` is `done` or `failed`, and retry on errors. If `upgrade.id` is absent or differs, the gateway " +
+		"has restarted or begun another upgrade. The Go client does this in `AwaitUpgrade`.\n\n" +
+		"409 means that the gateway is draining or upgrading already, and 501 that its release cannot hand over. " +
+		"After 504, `GET` tells whether the upgrade has started."
 	start.DefaultStatus = http.StatusAccepted
 	schema := a.huma.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[client.UpgradeResult](), true, "")
 	start.Responses = map[string]*huma.Response{"200": {
@@ -40,7 +45,7 @@ func (a *API) registerUpgrades() {
 // upgradeInput names no program: an admin token must not be enough to run code on the host.
 type upgradeInput struct {
 	Gateway string `path:"gateway" doc:"Id of a gateway"`
-	DryRun  bool   `query:"dry_run" doc:"true: change nothing, and count the sessions that would be kept"`
+	DryRun  bool   `query:"dry_run" doc:"true: change nothing, and count the connections that would be kept"`
 }
 
 type upgradeAnswer struct {

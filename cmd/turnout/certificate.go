@@ -11,6 +11,7 @@ import (
 
 func (a *app) gatewayCertificates() *cobra.Command {
 	c := &cobra.Command{Use: "certificates", Short: "List the certificates that the gateways use, the first to expire first", Args: cobra.NoArgs}
+	c.Long = `List the certificates of all gateways, and their CAs for devices and brokers, the first to expire first.`
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {
 		list, err := cl.Certificates(ctx)
 		if err != nil {

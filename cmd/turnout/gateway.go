@@ -12,12 +12,21 @@ import (
 )
 
 func (a *app) gatewayCommand() *cobra.Command {
-	return group("gateway", "The gateways of this cluster", a.gatewayList(), a.gatewayCertificates(), a.gatewayRebalance(),
+	return group("gateway", "List, add, upgrade and remove gateways",
+		a.gatewayList(), a.gatewayCertificates(), a.gatewayRebalance(),
 		a.gatewayInvite(), a.gatewayUpgrade(), a.gatewayDrain(), a.gatewayRemove(), a.gatewayInitTLS(), a.gatewayRecover())
 }
 
 func (a *app) gatewayList() *cobra.Command {
-	c := &cobra.Command{Use: "list", Short: "List the gateways of this cluster", Args: cobra.NoArgs}
+	c := &cobra.Command{Use: "list", Short: "List the gateways", Args: cobra.NoArgs}
+	c.Long = `List the gateways of this installation.
+
+  ROLE      voter, nonvoter or none; the leader is marked
+  LIVENESS  as gossip sees it: alive, suspect, failed, left or unknown, and draining before a stop
+  SESSIONS  devices that are connected through the gateway, or - if it did not answer
+
+A voter that has not answered for 3 minutes becomes a non-voter. Its vote goes to a gateway that has been up to date
+for 10 s. If there is none, the alarm voter_lost is on.`
 	limit := addLimitFlags(c, "gateways", 0)
 	return a.readCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {
 		gateways, err := cl.Gateways(ctx)
@@ -55,12 +64,18 @@ func (a *app) gatewayList() *cobra.Command {
 
 func (a *app) gatewayDrain() *cobra.Command {
 	c := &cobra.Command{
-		Use: "drain ID|NAME", Short: "Drain a gateway: it closes its sessions gradually and stops", Args: cobra.ExactArgs(1),
+		Use: "drain ID|NAME", Short: "Drain a gateway: it closes its connections gradually and stops", Args: cobra.ExactArgs(1),
 		ValidArgsFunction: a.completeGateway,
-		Long: `Drain a gateway: it closes its sessions gradually and then its process ends, as with SIGTERM. The command returns as soon as the drain
-has started. A service manager that always restarts ended processes starts the gateway again.
+		Long: `Drain a gateway, as SIGTERM does. The command returns when the drain has started. Drain one at a time.
 
-If the drain costs the quorum, the command warns. On a terminal it also asks, unless you add --yes.`,
+1. /readyz answers 503 at once. The gateway still accepts devices for shutdown.delay.
+2. It closes its connections at shutdown.close_rate, each with a DISCONNECT to the broker, so that no will is
+   published unless the device is dead. Devices that are connecting may finish within connect_timeout.
+3. The process exits with status 0; the admin API works until then. The supplied systemd unit leaves it stopped.
+   A service manager that restarts every process starts it again.
+
+If the drain costs the quorum or stops the last gateway, the command warns. On a terminal it also asks, unless you
+add --yes.`,
 	}
 	sure := c.Flags().BoolP("yes", "y", false, "do not ask, even if the drain costs the quorum")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
@@ -85,11 +100,14 @@ If the drain costs the quorum, the command warns. On a terminal it also asks, un
 
 func (a *app) gatewayRemove() *cobra.Command {
 	c := &cobra.Command{
-		Use: "remove ID|NAME", Short: "Remove a gateway from the cluster for good", Args: cobra.ExactArgs(1),
+		Use: "remove ID|NAME", Short: "Remove a gateway for good", Args: cobra.ExactArgs(1),
 		ValidArgsFunction: a.completeGateway,
-		Long: `Remove a gateway from the cluster for good: its vote, if it has one, and its row in the list. A gateway that answers and is not draining is
-removed only with --force. A gateway whose vote the others need is never removed. A removed gateway does not come back by itself.
-Move its data directory aside and keep it; then it can join as a new gateway.`,
+		Long: `Remove a gateway and its vote from the installation. A gateway that answers and is not draining is removed only
+with --force. A gateway whose vote the quorum needs is never removed. A leader first transfers its leadership.
+
+A removed gateway that starts again is not ready, but routes devices by its old tables. The others refuse its calls,
+also on open connections. If it holds the CA, it refuses invites and renewals. Its certificate is not revoked: see
+docs/tasks/security.md. To let it join as a new gateway, move its data directory aside, and keep that.`,
 	}
 	force := c.Flags().Bool("force", false, "remove the gateway even if it answers and is not draining")
 	w := addWriteFlags(c)

@@ -17,9 +17,15 @@ func (a *app) gatewayInvite() *cobra.Command {
 		Use:   "invite",
 		Short: "Print a single-use invite for a new gateway",
 		Long: `Print a single-use invite for a new gateway. Pass it to turnout serve with --invite-file or in
-TURNOUT_INVITE. The new gateway verifies the cluster's authority, gets a certificate and the gossip key, and joins.
+TURNOUT_INVITE. Keep it secret: every gateway can read and write all tables.
 
-The first gateway must run with --auto-tls. Keep the invite secret: every gateway can read and write all tables.`,
+The first gateway must run with --auto-tls, because it holds the certificate authority (CA). The invite contains the
+CA's address, the SHA-256 of its certificate, and a random secret. The new gateway verifies the CA before it sends the
+secret, gets a certificate and the gossip key, and joins. Its private key never leaves its host. Later it starts with
+the same invite or with none, but not with another.
+
+turnout change list shows the creation, use and revocation of an invite by its ID. Without a quorum, these entries
+appear later. Restoring a backup changes no invite.`,
 		Args: cobra.NoArgs,
 	}
 	c.AddCommand(a.gatewayInviteList(), a.gatewayInviteRevoke())
@@ -52,6 +58,8 @@ The first gateway must run with --auto-tls. Keep the invite secret: every gatewa
 
 func (a *app) gatewayInviteList() *cobra.Command {
 	c := &cobra.Command{Use: "list", Short: "List invites, the newest first", Args: cobra.NoArgs}
+	c.Long = `List open, used, expired and revoked invites, the newest first, until a day after their expiry.
+This needs the gateway with the CA, but no quorum.`
 	limit := addLimitFlags(c, "invites", 0)
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {
 		list, err := cl.Invites(ctx)
@@ -72,6 +80,8 @@ func (a *app) gatewayInviteList() *cobra.Command {
 
 func (a *app) gatewayInviteRevoke() *cobra.Command {
 	c := &cobra.Command{Use: "revoke ID", Short: "Cancel an invite that no gateway has used", Args: cobra.ExactArgs(1)}
+	c.Long = `Cancel an invite that no gateway has used. If one has, remove that gateway instead.
+This needs the gateway with the CA, but no quorum. To cancel all open invites, delete tls/invites.json there.`
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		if _, err := hex.DecodeString(args[0]); err != nil || args[0] == "" { // a pasted secret must not reach a log
 			return usageError("name the invite by its ID, which turnout gateway invite list shows")

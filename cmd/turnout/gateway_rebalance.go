@@ -13,10 +13,10 @@ import (
 
 func (a *app) gatewayRebalance() *cobra.Command {
 	c := &cobra.Command{
-		Use: "rebalance", Short: "Spread the sessions evenly over the gateways, for example after adding one", Args: cobra.NoArgs,
-		Long: `Spread the sessions evenly over the gateways, for example after adding one or after a rolling restart.
+		Use: "rebalance", Short: "Spread the connections evenly over the gateways, for example after adding one", Args: cobra.NoArgs,
+		Long: `Spread the connections evenly over the gateways, for example after adding one or after a rolling restart.
 
-Gateways close the sessions above their share, at the rate of "turnout settings set --close-rate" and without wills. Each device is
+Gateways close the connections above their share, at the rate of "turnout settings set --close-rate" and without wills. Each device is
 closed at most once, and returns to its broker through the gateway that the load balancer chooses. The rebalance ends when each
 gateway is within 5 % of its share. It stops itself if the load balancer sends devices back, or if they do not reconnect.
 

@@ -16,16 +16,19 @@ func (a *app) gatewayRecover() *cobra.Command {
 	var survivors []string
 	var yes bool
 	c := &cobra.Command{
-		Use: "recover", Short: "Recover the cluster when most voters are lost for good", Args: cobra.NoArgs,
-		Long: `Recover the cluster from the remaining gateways when most voters are lost for good. The command works on the data directory of this
-gateway, which must be stopped, and contacts no other gateway. Without --yes it prints what the directory contains and changes nothing.
+		Use: "recover", Short: "Restore the quorum when most voters are lost for good", Args: cobra.NoArgs,
+		Long: `Restore the quorum from the remaining gateways when most voters are lost for good. The command works on the data
+directory of this gateway, which must be stopped, and contacts no other. It verifies the whole Raft log and its
+snapshots, and refuses a damaged disk. Without --yes it changes nothing: it prints what the directory contains, and
+warns of likely mistakes in the list of survivors.
 
 1. Stop all gateways.
-2. Run the command on each survivor. The survivor with the highest last term, and among equal terms the highest last index, has the most
-   data. Nothing that it has is lost.
+2. Run the command on each survivor. The survivor with the highest last term, and among equal terms the highest last
+   index, has the most data. Nothing that it has is lost.
 3. Run the command with --yes and the same --survivor flags on each survivor, and start them.
 
-Every entry of the log counts as committed, so that no acknowledged write is lost. The old files are kept in before-recovery-….
+Every entry of the log counts as committed, so that no acknowledged write is lost. If there is room, the old files are
+kept in before-recovery-TIME in the data directory. Delete that copy when you no longer need it.
 
 All other gateways must join as new ones: move their data directories aside and keep them, because one may hold the
 CA's key. A gateway with its old directory is refused, and must never be a survivor later.`,
@@ -35,7 +38,7 @@ CA's key. A gateway with its old directory is refused, and must never be a survi
 	f := c.Flags()
 	f.StringVar(&file, "config", a.getenv("TURNOUT_CONFIG"), "configuration `FILE` of this gateway (TURNOUT_CONFIG)")
 	f.StringVar(&dataDir, "data-dir", "", "data `DIRECTORY` (default: data_dir of the configuration)")
-	f.StringArrayVar(&survivors, "survivor", nil, "`ID@HOST:PORT` (the peer port) of a gateway that stays in the cluster, including this one; may be repeated")
+	f.StringArrayVar(&survivors, "survivor", nil, "`ID@HOST:PORT` (the peer port) of a gateway that stays, including this one; may be repeated")
 	f.BoolVar(&yes, "yes", false, "recover, instead of only printing")
 	a.outputFlag(c)
 	c.RunE = a.verb(func(context.Context, []string) error {
@@ -87,7 +90,7 @@ func (a *app) recover(dataDir string, survivors []string, yes bool) error {
 		return err
 	}
 	if yes && len(list) == 0 {
-		return usageError("--yes needs --survivor ID@HOST:PORT for each gateway that stays in the cluster, including this one")
+		return usageError("--yes needs --survivor ID@HOST:PORT for each gateway that stays, including this one")
 	}
 	data, err := node.InspectData(dataDir)
 	if err != nil {

@@ -16,12 +16,16 @@ import (
 func (a *app) gatewayInitTLS() *cobra.Command {
 	o := node.InitTLSOptions{}
 	c := &cobra.Command{
-		Use: "init-tls --dir DIR NAME...", Short: "Create the certificates and the gossip key of a cluster of gateways", Args: cobra.MinimumNArgs(1),
-		Long: `Create a certificate authority for the gateways, a certificate for each NAME, and a gossip key in a local directory. The command contacts
-no gateway. NAME is the name in the configuration of the gateway.
+		Use: "init-tls --dir DIR NAME...", Short: "Create the certificates and the gossip key for gateways", Args: cobra.MinimumNArgs(1),
+		Long: `Create a certificate authority (CA), a certificate for each NAME, and a gossip key in a local directory.
+NAME is the name in the gateway's configuration. The command contacts no gateway.
 
-Run it again with the same directory to add certificates of the same authority. Existing files stay as they are; --renew replaces the
-certificates of the given gateways. Keep the directory: its ca.key signs the next certificates. No gateway needs that file.`,
+  ca.crt, gossip.keys  for every gateway. The CA is ECDSA P-256, lasts 10 years and signs only below peer.turnout
+  NAME.crt, NAME.key   for that gateway alone
+  ca.key               for no gateway. Keep it safe: anybody who has it can create a gateway
+
+Run it again with the same directory to add gateways; the others need nothing new. Existing files stay as they are,
+unless you add --renew.`,
 	}
 	c.Flags().StringVar(&o.Dir, "dir", "", "`DIR` for the files; created if it does not exist")
 	c.Flags().IntVar(&o.Days, "days", node.DefaultCertificateDays, "number of days for which the certificates are valid")

@@ -20,18 +20,29 @@ func (a *app) gatewayUpgrade() *cobra.Command {
 	c := &cobra.Command{
 		Use: "upgrade ID|NAME", Short: "Replace a gateway's process without disconnecting its devices",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeGateway,
-		Long: `Make a gateway start the program that is now at its own path and hand it the listeners and sessions, as with SIGUSR2.
-Install the new release first. The new process also reads the configuration again.
+		Long: `Make a gateway start the program that is now at its own path and hand it the listeners and connections.
+Install the new release first. SIGUSR2 does the same without a token, and logs "upgrade succeeded" or "upgrade failed".
 
-Plain and WebSocket sessions are kept, and TLS sessions where hand_over is on. The others end as in a drain.
-Applications reconnect. If the new process fails before it takes over, the old one goes on with all sessions.
+The new process gets the same arguments and environment, and reads the configuration again. It cannot change data_dir
+or turn on peer.auto_tls. Nothing checks that the other gateways can reach a new peer.advertise.
 
-The command waits for the outcome, and exits with 0 only if the new process has taken over and no session was lost.
-It warns if the upgrade suspends the quorum. Ctrl-C ends the waiting, not the upgrade.`,
+Plain and WebSocket connections are kept, and TLS connections where hand_over is on. The others end as in a drain, as
+do those whose listener is removed or gets another transport. Applications reconnect. A device whose session is being
+carried stays if that finishes within 30 s; the dry run counts it as ending. A carry that only waits for a broker or
+gateway stops, and its device reconnects when that one is back.
+
+While the new process loads the tables, the gateway does not vote, answers writes with no_leader and is missing from
+lists. A command to a device that cannot be found waits up to 8 s, and then goes to the recorded node. An upgrade
+needs no leader, and works in a partition if you ask that gateway itself.
+
+If the new process fails before it serves, the old one goes on with all connections, after upgrade.timeout at most.
+
+The exit code is 0 only if the new process has taken over and no connection was lost, or if a dry run finds no
+obstacle. You get a warning if the upgrade suspends the quorum. Ctrl-C ends the waiting, not the upgrade.`,
 		Example: `  turnout gateway upgrade gw-2 --dry-run
   turnout gateway upgrade gw-2`,
 	}
-	dryRun := c.Flags().Bool("dry-run", false, "change nothing; check the new program and count the sessions to keep")
+	dryRun := c.Flags().Bool("dry-run", false, "change nothing; check the new program and count the connections to keep")
 	status := c.Flags().Bool("status", false, "start nothing; wait for the latest upgrade and print its outcome")
 	c.MarkFlagsMutuallyExclusive("dry-run", "status")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
@@ -103,10 +114,10 @@ func (a *app) printUpgrade(name string, res client.UpgradeResult) error {
 		text = fmt.Sprintf("gateway %s upgraded from %s to %s in %s\n%s", cell(name), cell(u.FromRelease),
 			cell(u.ToRelease), u.Ended.Sub(u.Started).Round(10*time.Millisecond), describeKept(u.Kept, u.NotKept))
 		if u.Lost > 0 || u.Error != "" {
-			failure = fmt.Errorf("%s; sessions lost: %d", cmp.Or(u.Error, "the hand-over was incomplete"), u.Lost)
+			failure = fmt.Errorf("%s; connections lost: %d", cmp.Or(u.Error, "the hand-over was incomplete"), u.Lost)
 		}
 	default:
-		failure = fmt.Errorf("gateway %s still runs %s: %s; sessions lost: %d",
+		failure = fmt.Errorf("gateway %s still runs %s: %s; connections lost: %d",
 			cell(name), cell(u.FromRelease), u.Error, u.Lost)
 	}
 	return errors.Join(a.printUpgradeResult(res, text), failure)
@@ -122,9 +133,9 @@ func (a *app) printUpgradeResult(res client.UpgradeResult, text string) error {
 
 func describeKept(kept int, others []client.SessionGroup) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "sessions kept: %d\n", kept)
+	fmt.Fprintf(&b, "connections kept: %d\n", kept)
 	for _, g := range others {
-		fmt.Fprintf(&b, "sessions that end as in a drain: %d (%s)\n", g.Sessions, oneLine(g.Reason))
+		fmt.Fprintf(&b, "connections that end as in a drain: %d (%s)\n", g.Sessions, oneLine(g.Reason))
 	}
 	return b.String()
 }

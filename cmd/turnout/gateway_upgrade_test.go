@@ -35,7 +35,7 @@ func TestGatewayUpgrade(t *testing.T) {
 		{"away in between", "", started, []answer{status(running), away, status(done)}},
 		{"failed", "", started, []answer{status(failed)}},
 		{"failed, as JSON", "-o json", started, []answer{status(failed)}},
-		{"sessions lost", "", started, []answer{status(lossy)}},
+		{"connections lost", "", started, []answer{status(lossy)}},
 		{"restarted", "", started, []answer{status(client.Upgrade{})}},
 		{"overtaken", "", started, []answer{status(client.Upgrade{ID: "u2", State: client.UpgradeDone})}},
 		{"token revoked", "", started, refused(401, client.Problem{Code: client.CodeUnauthorized, Detail: "no token"})},

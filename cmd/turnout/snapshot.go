@@ -24,8 +24,15 @@ func (a *app) snapshotCommand() *cobra.Command {
 func (a *app) snapshotSave() *cobra.Command {
 	c := &cobra.Command{
 		Use: "save FILE", Short: "Save a backup of a gateway's tables", Args: cobra.ExactArgs(1),
-		Long: `Save a backup of the tables of one gateway. It works without a leader. With --consistent, which needs a leader, the backup includes every
-write that was acknowledged before. FILE is written only when the backup is complete and verified. It replaces an existing file.`,
+		Long: `Save a backup of the tables of one gateway. This works without a leader, and if the gateway's disk is full.
+Changes since its last contact with the leader may be missing; the command prints that time. With --consistent, which
+needs a leader, the backup includes every acknowledged write.
+
+FILE is created or replaced, readable only by you, once the backup is verified. The check does not load the device
+records, and covers only the checksum if a newer release made the backup.
+
+A gateway makes at most two backups at once, for 30 minutes each. Records that change meanwhile are in its memory
+twice. Backups need the role admin, and each download is in the audit log.`,
 	}
 	return a.readCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		dir, name, err := newFile(args[0])
@@ -155,10 +162,25 @@ func (a *app) snapshotRestore() *cobra.Command {
 	var accept string
 	c := &cobra.Command{
 		Use: "restore FILE", Short: "Replace the tables of all gateways with a backup", Args: cobra.ExactArgs(1),
-		Long: `Replace the tables of all gateways with a backup, after a disaster. All writes since the backup are lost, and writes in progress fail with an
-unknown outcome. Without --yes, the gateway verifies the backup, prints what it would do and changes nothing. Only the leader restores a
-backup; the error of another gateway names the leader. The list of gateways, the feature level and the cluster id stay as they are. No
-session is closed.`,
+		Long: `Replace the tables of all gateways with a backup. All writes since the backup are lost, and writes in progress
+get an unknown outcome. Without --yes, any gateway verifies the backup and prints what it would do. Only the leader
+restores; the error of another gateway names it.
+
+Routing, the identity template and its secret come from the backup. The gateways, the installation's id ("cluster id"),
+its feature level and the history of changes stay, and the log index keeps growing. No connection is closed, and
+pending requests to close one are dropped. --stop-closing stays on if either side has it.
+
+Moves come back with the backup's counts and can be reverted. Open ones are cancelled, and one that the backup lacks
+is listed as cancelled with no device moved. Shared topics get the backup's filters, clusters and credentials. A filter
+that is shared now keeps its sessions at the brokers, and stays stopped if it is.
+
+A backup is refused if it exceeds 16 GiB or a quarter of the free disk space, has settings that the API would reject,
+or needs a newer release. If gateways or clusters change during the checks, the leader retries up to three times.
+A leader that is stopped after it has read the backup finishes first, for up to a minute.
+
+With --force-other-cluster, records get new versions and moves the next free numbers. Clusters and nodes get new ids
+if this installation has used any. The policy weighted may then choose another cluster for an unknown device, and ring
+algorithm 1 another node for a device without a binding.`,
 	}
 	f := c.Flags()
 	w := &changeFlags{writeFlags: &writeFlags{}}
@@ -168,7 +190,7 @@ session is closed.`,
 	f.BoolVar(&w.force, "force", false, forceUsage)
 	f.StringVar(&accept, "accept", "",
 		"restore only if there is no new finding, even with --force; a run without --yes prints the `text`")
-	f.BoolVar(&other, "force-other-cluster", false, "accept a backup of another cluster of gateways")
+	f.BoolVar(&other, "force-other-cluster", false, "accept a backup of another installation")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		in, err := os.Open(args[0])
 		if err != nil {
@@ -242,7 +264,13 @@ func restoreError(err error, yes bool) error {
 
 func (a *app) snapshotList() *cobra.Command {
 	c := &cobra.Command{
-		Use: "list DIRECTORY", Short: "List and verify the scheduled backups in a directory, oldest first; the exit code is 1 if one is damaged", Args: cobra.ExactArgs(1),
+		Use: "list DIRECTORY", Short: "List and verify the scheduled backups in a directory", Args: cobra.ExactArgs(1),
+		Long: `List and verify the scheduled backups in a directory, oldest first. The exit code is 1 if one is damaged.
+The check is that of snapshot save; snapshot inspect also loads every record.
+
+The leader writes turnout-ID-TIME-INDEX.backup, where ID is the installation's. It reads the file back, checks it, and
+then deletes the oldest beyond backup.keep, by index. It leaves other files alone, but deletes the .turnout-*.partial of
+an interrupted backup after two hours. With a shared directory, a new leader neither skips nor repeats a backup.`,
 	}
 	a.outputFlag(c)
 	limit := addLimitFlags(c, "backups", 0)

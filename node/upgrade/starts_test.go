@@ -128,7 +128,7 @@ func TestCommandOutlivesAPIAddress(t *testing.T) {
 	g.checkWrites()
 	g.writeFile("config", strings.Replace(anyPorts, "127.0.0.1", "127.0.0.2", 1)+
 		`listeners: [{name: mqtt, address: "127.0.0.1:0"}]`)
-	if out, err := g.runCommand("gateway", "upgrade", "gw"); err != nil || !strings.Contains(out, "sessions kept: 1") {
+	if out, err := g.runCommand("gateway", "upgrade", "gw"); err != nil || !strings.Contains(out, "connections kept: 1") {
 		t.Errorf("%s, %v", out, err)
 	}
 }
