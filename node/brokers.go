@@ -35,13 +35,15 @@ type brokerList struct {
 	first           bool        // the tables had no cluster, so the policy is set too
 	pending         atomic.Bool // the tables do not have the difference yet
 	shares          shareList   // applied after the brokers
+
+	settings, appliedSettings BrokerSettings
 }
 
-func (b *brokerList) load(dataDir string, wanted []string) error {
+func (b *brokerList) load(dataDir string, wanted []string, settings BrokerSettings) error {
 	if len(wanted) == 0 {
 		return nil
 	}
-	b.file, b.wanted = filepath.Join(dataDir, fileBrokers), wanted
+	b.file, b.wanted, b.settings = filepath.Join(dataDir, fileBrokers), wanted, settings
 	if err := b.planCluster(&fsm.Topology{}).Validate(); err != nil {
 		return fmt.Errorf("--broker: %w", err)
 	}
@@ -50,7 +52,10 @@ func (b *brokerList) load(dataDir string, wanted []string) error {
 		return err
 	}
 	b.applied = strings.Fields(string(text))
-	b.pending.Store(!slices.Equal(b.wanted, b.applied))
+	if err := b.loadSettings(); err != nil {
+		return err
+	}
+	b.pending.Store(!slices.Equal(b.wanted, b.applied) || b.settings != b.appliedSettings)
 	return nil
 }
 
@@ -62,6 +67,9 @@ func (b *brokerList) planCluster(topo *fsm.Topology) *fsm.PutCluster {
 	if stored != nil {
 		put.Spec, *put.IfVersion = stored.Spec, stored.Version
 		maps.Copy(nodes, stored.Spec.Addresses)
+		b.settings.applyTo(&put.Spec, b.appliedSettings)
+	} else {
+		b.settings.applyTo(&put.Spec, BrokerSettings{})
 	}
 	for _, address := range b.applied {
 		if !slices.Contains(b.wanted, address) {
@@ -92,6 +100,7 @@ func (n *Node) applyBrokers(ctx context.Context) {
 		case fsm.CodeOK:
 			n.awaitBrokerNodes(ctx)
 			err = durable.WriteFile(n.brokers.file, []byte(strings.Join(n.brokers.wanted, "\n")+"\n"))
+			err = errors.Join(err, n.brokers.saveSettings())
 		}
 		if err != nil {
 			n.log.Error("--broker not applied; the next start tries again", "error", err)

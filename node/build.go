@@ -43,7 +43,7 @@ func New(c Config, o Options) (*Node, error) {
 		drained: make(chan struct{}), look: filewatch.Interval,
 	}
 	n.prepareUpgrades(&o)
-	if err := n.brokers.load(c.DataDir, o.Brokers); err != nil {
+	if err := n.brokers.load(c.DataDir, o.Brokers, o.BrokerSettings); err != nil {
 		return nil, err
 	}
 	if err := n.brokers.shares.load(c.DataDir, c.Share); err != nil {

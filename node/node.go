@@ -57,6 +57,8 @@ type Options struct {
 	Alone      bool                  // the process has no other gateway, so this one may change GOMAXPROCS
 	Process    *upgrade.Process      // replaces Listen; nil: the gateway cannot be upgraded
 	QuorumWait time.Duration         // how long Close may wait while the quorum depends on this gateway
+
+	BrokerSettings BrokerSettings // for the cluster of Brokers
 }
 
 // entrance holds the sessions of devices. *proxy.Gateway is one; tests use others.

@@ -141,6 +141,9 @@ func (n *Node) listUnjoinedShares() (filters []string) {
 func (n *Node) ListStartWarnings() (warnings []string) {
 	topo := n.tables.Topology()
 	c := topo.Cluster(brokersCluster)
+	if err := n.brokers.settings.checkCredential(c); err != nil {
+		warnings = append(warnings, "--channel-credential: "+err.Error())
+	}
 	if len(n.brokers.wanted) > 1 && c != nil && !c.Spec.NodesShare() && len(topo.SharedTopics) == 0 {
 		warnings = append(warnings, "devices on different brokers do not hear each other; share the topics that they "+
 			"exchange with --share FILTER or turnout topic share FILTER. If the brokers form one cluster: "+

@@ -27,29 +27,30 @@ const killSlack = 3 * time.Second
 // errForced is the end of a process that was told twice to stop.
 var errForced = errors.New("stopped at once by a second signal, without closing the sessions")
 
+// serveOptions are the choices of serve that are not part of the configuration.
+type serveOptions struct {
+	brokers  []string // "host:port"
+	settings node.BrokerSettings
+	quiet    bool // see isQuietStart
+}
+
 func (a *app) serveCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "serve",
-		Short: "Run a gateway",
-		Long: `Run a gateway until SIGTERM, SIGINT or a drain through the API. Then it reports that it is not ready, waits for shutdown.delay, closes its
-sessions at shutdown.close_rate, and exits. A second signal stops it at once. SIGHUP makes it read certificates, keys and tokens again.
-SIGUSR2 hands listeners and sessions to the program that is now at its path, like turnout gateway upgrade.
-
-Flags override the environment, and the environment overrides the file. Every key of the file has a variable: for peer.expect it is
-TURNOUT_PEER__EXPECT. Without --config, the gateway reads the file in TURNOUT_CONFIG.
-
-With --broker, no file is needed: the brokers become the nodes of the cluster "default", which takes all devices.
-Devices on different brokers hear each other only on the topics of --share.`,
-		Example: `  turnout serve --broker 127.0.0.1:1883 --listen :1884
-  turnout serve --broker 10.0.0.9:1883 --listen-applications 127.0.0.1:1885   # and a port for backends
-  turnout serve --broker 10.0.0.8 --broker 10.0.0.9 --share 'groups/#'
-  turnout serve --broker 10.0.0.9:1883 --auto-tls --peer 10.0.0.1:7400   # the first of several gateways
-  turnout serve --invite-file invite                                     # each further one`,
-		Args: cobra.NoArgs,
+		Use:     "serve",
+		Short:   "Run a gateway",
+		Long:    serveHelp,
+		Example: serveExamples,
+		Args:    cobra.NoArgs,
 	}
 	load := a.configFlags(c)
 	container := c.Flags().Bool("container", false, "unless the admin API is configured, open it to other hosts and protect it with a token that is created at the first start")
-	brokerFlags := c.Flags().StringSlice("broker", nil, "`ADDRESS` of a broker for the devices; may be repeated")
+	brokerFlags := c.Flags().StringSlice("broker", nil,
+		"`ADDRESS` of a broker for the devices: HOST, HOST:PORT or mqtt://HOST:PORT; may be repeated")
+	var opts serveOptions
+	c.Flags().StringVar(&opts.settings.ChannelCredential, "channel-credential", "",
+		"`REFERENCE` to Turnout's own user:password at --broker, for commands and --share: env:NAME or file:/path")
+	c.Flags().BoolVar(&opts.settings.CarrySessions, "carry-sessions", false,
+		"subscriptions, queued and retained messages follow a device when it leaves a --broker")
 	applications := addApplicationFlags(c)
 	takeOver := c.Flags().Bool(upgrade.Flag, false, "take over from the gateway that started this process")
 	c.Flag(upgrade.Flag).Hidden = true
@@ -65,11 +66,15 @@ Devices on different brokers hear each other only on the topics of --share.`,
 		if err != nil {
 			return a.refuseTakeOver(err)
 		}
+		opts.brokers, opts.quiet = brokers, a.isQuietStart(c, *container)
+		if err := checkBrokerSettings(c, opts); err != nil {
+			return a.refuseTakeOver(err)
+		}
 		cfg, err := a.configureServe(ctx, c, applications.extend(load), brokers, *container)
 		if err != nil {
 			return a.refuseTakeOver(err)
 		}
-		return applications.explainError(a.serve(ctx, cfg, brokers))
+		return applications.explainError(a.serve(ctx, cfg, opts))
 	})
 	return c
 }
@@ -93,10 +98,10 @@ func (a *app) configFlags(c *cobra.Command) (load func() (node.Config, error)) {
 	f.StringVar(&k.api, "api", "", "`ADDRESS` of the admin API, host:port (api.address)")
 	f.StringVar(&k.peer, "peer", "", "`ADDRESS` for the other gateways, host:port (peer.address)")
 	f.StringSliceVar(&k.join, "join", nil, "gossip `ADDRESS` of a gateway to join; may be repeated (peer.join)")
-	f.IntVar(&k.expect, "expect", 0, "`NUMBER` of gateways that start a new cluster together (peer.expect)")
+	f.IntVar(&k.expect, "expect", 0, "`NUMBER` of gateways that start an installation together (peer.expect)")
 	f.StringVar(&k.listen, "listen", "", "`ADDRESS` for devices, host:port or :port, plain MQTT (replaces listeners)")
 	f.StringArrayVar(&k.share, "share", nil, "topic `FILTER` whose messages reach all brokers; may be repeated (share)")
-	f.BoolVar(&k.autoTLS, "auto-tls", false, "create an authority, so that gateways can be invited (peer.auto_tls)")
+	f.BoolVar(&k.autoTLS, "auto-tls", false, "create a CA, so that gateways can be invited (peer.auto_tls)")
 	f.StringVar(&k.inviteFile, "invite-file", "", "`FILE` with an invite, or use TURNOUT_INVITE (peer.invite_file)")
 	f.StringVar(&k.logLevel, "log-level", "", "`LEVEL`: debug, info, warn or error (log.level)")
 	return func() (node.Config, error) {
@@ -152,10 +157,10 @@ func overlay(environ, assignments []string) []string {
 }
 
 // serve runs a gateway until a signal, a drain, the end of ctx or a start that does not succeed. It returns nil after a graceful stop.
-func (a *app) serve(ctx context.Context, cfg node.Config, brokers []string) error {
+func (a *app) serve(ctx context.Context, cfg node.Config, opts serveOptions) error {
 	signals, unnotify := a.signals()
 	defer unnotify()
-	wait, err := a.runGateway(ctx, cfg, brokers, signals)
+	wait, err := a.runGateway(ctx, cfg, opts, signals)
 	if wait == nil {
 		return err
 	}
@@ -168,9 +173,12 @@ func (a *app) serve(ctx context.Context, cfg node.Config, brokers []string) erro
 // runGateway returns when the gateway no longer runs in this process, so that its memory can be freed. If wait is not
 // nil, the process must outlive its successor.
 func (a *app) runGateway(
-	ctx context.Context, cfg node.Config, brokers []string, signals <-chan os.Signal,
+	ctx context.Context, cfg node.Config, opts serveOptions, signals <-chan os.Signal,
 ) (wait func() error, err error) {
 	log := cfg.Log.Logger(a.stderr)
+	if opts.quiet {
+		log = slog.New(quietHandler{log.Handler()})
+	}
 	registry, err := newRegistry()
 	if err != nil {
 		return nil, a.refuseTakeOver(err)
@@ -180,8 +188,8 @@ func (a *app) runGateway(
 		return nil, a.refuseTakeOver(err)
 	}
 	n, err := node.New(cfg, node.Options{
-		Logger: log, Registerer: registry, Gatherer: registry, Release: a.release, Brokers: brokers, Alone: a.alone,
-		Process: a.process, QuorumWait: quorumWait,
+		Logger: log, Registerer: registry, Gatherer: registry, Release: a.release, Alone: a.alone,
+		Process: a.process, QuorumWait: quorumWait, Brokers: opts.brokers, BrokerSettings: opts.settings,
 	})
 	if err != nil {
 		return nil, a.refuseTakeOver(cfg.LocateError(err))
@@ -210,16 +218,13 @@ func (a *app) runGateway(
 			}
 			serving, opened = true, nil
 			a.process.ReportServing()
-			fmt.Fprintln(a.stdout, banner(cfg.Name, n.Addresses()))
+			a.printStarted(&cfg, n, opts)
 			checkReady = time.Tick(readyPoll)
 			continue
 		case <-checkReady:
 			if n.Ready() {
 				checkReady = nil
-				fmt.Fprintln(a.stdout, readyText(&cfg, n.Addresses().API))
-				for _, text := range n.ListStartWarnings() {
-					fmt.Fprintln(a.stdout, "turnout: warning:", text)
-				}
+				a.printReady(&cfg, n, opts)
 			}
 			continue
 		case sig := <-signals:
@@ -241,6 +246,9 @@ func (a *app) runGateway(
 			stop.signals = 1 // the first one asks for what is under way
 		case <-ctx.Done():
 		}
+		if opts.quiet {
+			fmt.Fprintln(a.stdout, "Stopping the gateway.")
+		}
 		if !serving {
 			cancelOpen()
 		}
@@ -249,6 +257,25 @@ func (a *app) runGateway(
 			wait = func() error { return next.Supervise(signals) }
 		}
 		return wait, err
+	}
+}
+
+func (a *app) printStarted(cfg *node.Config, n *node.Node, opts serveOptions) {
+	if opts.quiet {
+		fmt.Fprintf(a.stdout, "Starting the gateway %s at %s\n", cell(cfg.Name), apiURL(cfg, n.Addresses().API))
+	} else {
+		fmt.Fprintln(a.stdout, banner(cfg.Name, n.Addresses()))
+	}
+}
+
+func (a *app) printReady(cfg *node.Config, n *node.Node, opts serveOptions) {
+	if opts.quiet {
+		fmt.Fprintln(a.stdout, welcomeText(cfg, n.Addresses(), opts))
+	} else {
+		fmt.Fprintln(a.stdout, readyText(cfg, n.Addresses().API))
+	}
+	for _, text := range n.ListStartWarnings() {
+		fmt.Fprintln(a.stdout, "turnout: warning:", text)
 	}
 }
 

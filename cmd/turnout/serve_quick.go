@@ -190,16 +190,43 @@ const readyPoll = 100 * time.Millisecond
 
 // readyText says where the console and the data are. api is the address that the admin API has bound.
 func readyText(cfg *node.Config, api string) string {
-	u := url.URL{Scheme: "http", Host: api}
+	u := apiURL(cfg, api)
+	text := fmt.Sprintf("turnout: ready; console at %s/ and data in %s", u, cfg.DataDir)
+	if u != localURL {
+		text += "\nturnout: for other commands: export TURNOUT_URL=" + u
+	}
+	return text
+}
+
+// apiURL returns the URL by which this host reaches an admin API that has bound the address.
+func apiURL(cfg *node.Config, address string) string {
+	u := url.URL{Scheme: "http", Host: dialable(address)}
 	if cfg.API.TLS.CertFile != "" {
 		u.Scheme = "https"
 	}
-	if net.ParseIP(u.Hostname()).IsUnspecified() {
-		u.Host = net.JoinHostPort("127.0.0.1", u.Port())
+	return u.String()
+}
+
+// dialable replaces the wildcard in a listener's address by loopback.
+func dialable(address string) string {
+	if host, port, _ := net.SplitHostPort(address); net.ParseIP(host).IsUnspecified() {
+		return net.JoinHostPort("127.0.0.1", port)
 	}
-	text := fmt.Sprintf("turnout: ready; console at %s/ and data in %s", &u, cfg.DataDir)
-	if u.String() != localURL {
-		text += "\nturnout: for other commands: export TURNOUT_URL=" + u.String()
+	return address
+}
+
+// checkBrokerSettings refuses flags that would have no effect. Errors do not repeat the credential, which may be a
+// password by mistake.
+func checkBrokerSettings(c *cobra.Command, opts serveOptions) error {
+	login, carry := c.Flags().Changed("channel-credential"), c.Flags().Changed("carry-sessions")
+	reference := opts.settings.ChannelCredential
+	switch {
+	case (login || carry) && len(opts.brokers) == 0:
+		return usageError("--channel-credential and --carry-sessions need --broker; otherwise use turnout cluster set")
+	case carry && !opts.settings.CarrySessions:
+		return usageError("to stop carrying sessions, use turnout cluster set default --carry-sessions=false")
+	case login && !strings.HasPrefix(reference, "env:") && !strings.HasPrefix(reference, "file:/"):
+		return usageError("--channel-credential must be env:NAME or file:/path, which holds user:password")
 	}
-	return text
+	return nil
 }

@@ -74,6 +74,9 @@ func TestRefusedQuickStarts(t *testing.T) {
 		{"", "--broker ::1", "brackets"},
 		{"", "--broker localhost:70000", "1 to 65535"},
 		{"", "--broker localhost --listen :1883", "another port with --listen"},
+		{"", "--carry-sessions", "need --broker"},
+		{"", "--broker localhost --carry-sessions=false", "cluster set default"},
+		{"", "--broker localhost --channel-credential u:s3cret", "env:NAME or file:/path"},
 		{"", "--share a#", "share[0]: + must be a whole level"},
 		{"", "--listen-applications :1885", "name its users with --application-user"},
 		{"", "--listen-applications 1885", "--listen-applications must be HOST:PORT"},
@@ -177,4 +180,25 @@ func expireCertificate(t *testing.T, authority, gateway invite.Dir) {
 	if err := errors.Join(err, os.WriteFile(gateway.Files().CertFile, text, 0o600)); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// The settings of --broker take effect when they change, and otherwise keep what the operator has set.
+func TestBrokerSettingsAfterRestart(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	start := func(flags, wantCredential string, wantCarry bool) *quickGateway {
+		g := startQuick(t, dir, strings.Fields("--auto-tls --broker 127.0.0.1:11 "+flags)...)
+		out := strings.ReplaceAll(g.run("cluster", "show", "default", "-o", "json"), " ", "")
+		if !strings.Contains(out, wantCredential) || strings.Contains(out, `"carry_sessions":true`) != wantCarry {
+			t.Errorf("after %q the cluster is\n%s", flags, out)
+		}
+		return g
+	}
+	g := start("--carry-sessions --channel-credential env:TYPO", "env:TYPO", true)
+	g.next(t, g.stdout, "warning: --channel-credential: ")
+	g.stop()
+	g = start("--channel-credential env:LOGIN", "env:LOGIN", true)
+	g.run("cluster", "set", "default", "--carry-sessions=false", "--channel-credential", "env:OWN", "--force")
+	g.stop()
+	start("--broker 127.0.0.1:12 --carry-sessions --channel-credential env:LOGIN", "env:OWN", false).stop()
 }
