@@ -6,7 +6,7 @@ set -eu
 	find LICENSE ./*.md api fsm node proxy -name LICENSE -o -name '*.md'
 	find docs deploy/helm deploy/grafana deploy/prometheus deploy/systemd -type f
 	find deploy/kubernetes -type f ! -name secrets.yaml
-	printf 'deploy/%s\n' compose.yaml compose/secrets.sh compose/turnout.yaml haproxy.cfg nginx.conf turnout.yaml
+	printf 'deploy/%s\n' compose.yaml compose/secrets.sh compose/turnout.yaml haproxy.cfg nginx.conf turnout.yaml two-brokers.sh
 } | while read -r file; do
 	install -d "$1/$(dirname "$file")"
 	install -m 0644 "$file" "$1/$file"

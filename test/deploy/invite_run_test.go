@@ -77,7 +77,8 @@ func TestOneCommand(t *testing.T) {
 	says(t, m.run(asReader+fetch+console), "<html")
 }
 
-// TestFiveCommands follows docs/getting-started/invites.md: a gateway with data grows to three voters, and then the authority is lost.
+// TestFiveCommands follows the example in the help of serve: a gateway with data grows to three voters, and then the
+// CA is lost.
 func TestFiveCommands(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)
@@ -107,7 +108,11 @@ func TestFiveCommands(t *testing.T) {
 	says(t, refusal, "--auto-tls")
 	stop(1)
 
-	five := documentedLines(t, "docs/getting-started/invites.md", "turnout ", 5)
+	_, example, _ := strings.Cut(m.run("turnout serve --help"), "# Three gateways")
+	five := regexp.MustCompile(`turnout [^#\n]*`).FindAllString(example, 5)
+	if len(five) != 5 {
+		t.Fatalf("the help has %q, want five commands", five)
+	}
 	serve(1, five[0], "console at")
 	m.run(onHost(1, five[1]))
 	m.run(onHost(1, five[2]))

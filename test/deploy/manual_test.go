@@ -21,6 +21,9 @@ var (
 	endless = regexp.MustCompile(`(?m)^(.*?) +# until Ctrl-C$`)
 )
 
+// tutorialFolder has the pages that tutorial_run_test.go follows with the installed package.
+const tutorialFolder = "docs/tutorials/"
+
 const firstCluster = "docs/getting-started/first-cluster.md"
 
 // tutorials start their own gateways.
@@ -45,7 +48,7 @@ func TestManual(t *testing.T) {
 	slots := make(chan struct{}, 4) // not t.Parallel: the scripts mostly wait, so the number of CPUs is too low a limit
 	for _, page := range manualPages(t) {
 		examples := manualExamples(read(t, page))
-		if len(examples) == 0 || slices.Contains(elsewhere, page) {
+		if len(examples) == 0 || slices.Contains(elsewhere, page) || strings.HasPrefix(page, tutorialFolder) {
 			continue
 		}
 		if !slices.Contains(tutorials, page) {
@@ -74,9 +77,13 @@ func exampleScript(examples []manualExample) string {
 	for _, example := range examples {
 		out.WriteString("echo '" + exampleStart + "'\n" + example.commands)
 	}
-	script := failing.ReplaceAllString(out.String(),
+	return endless.ReplaceAllString(expectFailures(out.String()), `timeout 2 $1 || test $$? = 124`)
+}
+
+// expectFailures makes each command with a "fails" comment succeed only if it fails with that text.
+func expectFailures(script string) string {
+	return failing.ReplaceAllString(script,
 		`if $1 >error.txt 2>&1; then echo 'want the error: $2'; false; fi; cat error.txt; grep -qF '$2' error.txt`)
-	return endless.ReplaceAllString(script, `timeout 2 $1 || test $$? = 124`)
 }
 
 // runManual runs a script from the root of the repository. The script has a network and processes of its own, so the ports of the manual are free and

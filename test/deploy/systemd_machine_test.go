@@ -39,7 +39,7 @@ mount -t cgroup2 none sys/fs/cgroup
 mount -t tmpfs -o mode=755 none run
 mount -t tmpfs -o mode=755 none dev
 cp -a /dev/null /dev/zero /dev/full /dev/random /dev/urandom /dev/tty dev
-mount --mkdir -t devpts -o newinstance none dev/pts
+mount --mkdir -t devpts -o newinstance,ptmxmode=666 none dev/pts
 ln -s pts/ptmx dev/ptmx
 mkdir .host
 pivot_root . .host
