@@ -95,7 +95,7 @@ func TestFirstTutorials(t *testing.T) {
 			default:
 				shell.enter(example)
 				if example.shown == "" && strings.HasSuffix(example.commands, "&\n") { // the backend starts silently
-					m.await("turnout application list -o json | grep -F devices/+/readings")
+					m.await(`turnout application list -o json | grep '"filter_count": 1'`)
 				}
 			}
 		}
