@@ -32,6 +32,11 @@ func (a *API) registerAdopt() {
 	turn := make(chan struct{}, 1) // a page may take tens of megabytes
 	operation := op("adopt-clients", http.MethodPost, "/v1/clusters/{cluster}/adopt",
 		"Record one page of the brokers' clients at their present nodes; repeat with next_cursor until there is none")
+	operation.Description = "A known device that only gets its node also counts as recorded. The last page warns if the list is " +
+		"shorter than the brokers' own total. That comes from /nodes in EMQX, which omits offline durable " +
+		"sessions, /status.json in VerneMQ, and /api/overview in RabbitMQ. The gateway reads the total twice " +
+		"and takes the lower. If it changed, the list may lack that many clients, up to 1 %, without a " +
+		"warning. A busy cluster can still show a small difference."
 	register(a, RoleAdmin, operation, func(ctx context.Context, in *adoptInput) (*answer[client.Adoption], error) {
 		ctx, cancel := context.WithTimeout(ctx, adoptTimeout)
 		defer cancel()

@@ -21,9 +21,9 @@ type WeightPlanner interface {
 
 func (a *API) registerBalance() {
 	const path = "/v1/rebalance"
-	register(a, RoleRead, read("get-balance", path, "Get the gateways' shares of the sessions, and their latest rebalance"), a.getBalance)
+	register(a, RoleRead, read("get-balance", path, "Get the gateways' shares of the connections, and their latest rebalance"), a.getBalance)
 	register(a, RoleOperate, op("start-rebalance", http.MethodPost, path,
-		"Close the sessions that gateways have above their shares, so that the devices reconnect through others"), a.startRebalance)
+		"Close the connections that gateways have above their shares, so that the devices reconnect through others"), a.startRebalance)
 	register(a, RoleOperate, op("stop-rebalance", http.MethodPost, path+"/stop", "Stop the rebalance of the gateways"), a.stopRebalance)
 	register(a, RoleRead, read("plan-moves", "/v1/moves:plan", "Propose the moves that bring clusters to their weights"), a.planWeights)
 }

@@ -34,7 +34,8 @@ var byteOrderMark = []byte("\ufeff")
 func (a *API) registerBulk() {
 	in := op("import-devices", http.MethodPost, "/v1/devices:import",
 		"Import devices from lines of JSON, CSV or a workbook; fields that a line leaves out stay as they are; "+
-			"if a line is wrong, nothing is written; no session is closed")
+			"if a line is wrong, nothing is written; no connection is closed")
+	in.Description = importDescription
 	in.RequestBody = &huma.RequestBody{
 		Required:    true,
 		Description: "Lines of {key, cluster, pin, pin_strict, blocked, blocked_until}, each at most 8 KiB; batches have up to 1000 lines and 256 KiB",
@@ -48,7 +49,7 @@ func (a *API) registerBulk() {
 	register(a, RoleOperate, in, a.importDevices)
 
 	remove := op("remove-devices", http.MethodPost, "/v1/devices:remove",
-		"Delete the records of many devices, in batches; keys without a record are counted and left out; no session is closed")
+		"Delete the records of many devices, in batches; keys without a record are counted and left out; no connection is closed")
 	remove.RequestBody = &huma.RequestBody{
 		Required:    true,
 		Description: "Lines of {key}, each at most 8 KiB; other fields of an export are read past",

@@ -18,7 +18,12 @@ type ClusterPath struct {
 func (a *API) registerClusters() {
 	register(a, RoleRead, read("list-clusters", "/v1/clusters", "List the broker clusters"), a.listClusters)
 	register(a, RoleRead, read("get-cluster", "/v1/clusters/{cluster}", "Get a broker cluster"), a.getCluster)
-	register(a, RoleAdmin, op("put-cluster", http.MethodPut, "/v1/clusters/{cluster}", "Add a broker cluster or replace its settings; fields that are missing in the body get their default, except the ring and fields that the client cannot know"), a.putCluster)
+	put := op("put-cluster", http.MethodPut, "/v1/clusters/{cluster}", "Add a broker cluster or replace its settings; fields that are missing in the body get their default, except the ring and fields that the client cannot know")
+	put.Description = "To change a cluster, start from its stored settings and send its version in If-Match. This request " +
+		"does not test the brokers: send the same body to POST /v1/clusters/{cluster}/check first. With many " +
+		"more than 20 nodes, the default ring gives a few of them too small a share; ring algorithm 2 avoids " +
+		"that."
+	register(a, RoleAdmin, put, a.putCluster)
 	register(a, RoleAdmin, op("delete-cluster", http.MethodDelete, "/v1/clusters/{cluster}", "Remove a broker cluster; refused while a device or the policy uses it"), a.deleteCluster)
 }
 

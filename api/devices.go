@@ -36,7 +36,11 @@ func (p *DevicePath) key() (fsm.DeviceKey, *problem) {
 func (a *API) registerDevices() {
 	const path = "/v1/devices/{key}"
 	a.sortedLists = make(chan struct{}, maxSortedLists)
-	register(a, RoleRead, read("list-devices", "/v1/devices", "List devices page by page, optionally filtered by prefix, other text, cluster, node or block"), a.listDevices)
+	list := read("list-devices", "/v1/devices", "List devices page by page, optionally filtered by prefix, other text, cluster, node or block")
+	list.Description = "Unsorted, the order is the same on every gateway, but not alphabetical. A page then scans at most " +
+		"200,000 records, so it can be empty and still have a next_cursor. To list millions, leave out order " +
+		"and connected."
+	register(a, RoleRead, list, a.listDevices)
 	register(a, RoleRead, read("get-device", path, "Get the record of a device"), a.getDevice)
 	register(a, RoleOperate, op("put-device", http.MethodPut, path, "Replace a device's settings; fields that are missing in the body are cleared"), a.putDevice)
 	register(a, RoleOperate, op("patch-device", http.MethodPatch, path, "Change some of a device's settings; fields that are missing in the body stay as they are"), a.patchDevice)
@@ -83,7 +87,7 @@ type listDevicesInput struct {
 	Cursor string `query:"cursor" maxLength:"400" doc:"next_cursor of the page before"`
 
 	Order     string `query:"order" enum:"asc,desc" doc:"Sort by the bytes of the key, and count all matches. Each page then reads all records"`
-	Connected bool   `query:"connected" doc:"true: only devices with a live session; order defaults to asc"`
+	Connected bool   `query:"connected" doc:"true: only connected devices; order defaults to asc"`
 }
 
 func (a *API) listDevices(ctx context.Context, in *listDevicesInput) (*answer[client.DevicePage], error) {

@@ -25,7 +25,7 @@ func (a *API) registerRules() {
 	register(a, RoleRead, read("get-rule", path, "Get a routing rule"), a.getRule)
 	register(a, RoleRead, read("get-rule-effect", path+"/effect", "Count the devices of a rule"), a.getRuleEffect)
 	register(a, RoleAdmin, op("put-rule", http.MethodPut, path, "Add a routing rule, or replace or move the one of this name"), a.putRule)
-	register(a, RoleAdmin, op("delete-rule", http.MethodDelete, path, "Remove a routing rule; devices stay where they are recorded"), a.deleteRule)
+	register(a, RoleAdmin, op("delete-rule", http.MethodDelete, path, "Remove a routing rule; its devices follow the next matching rule, or their record"), a.deleteRule)
 	register(a, RoleAdmin, op("replace-rules", http.MethodPut, "/v1/rules", "Replace all routing rules, or say what that would do"), a.replaceRules)
 }
 

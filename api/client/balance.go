@@ -10,8 +10,8 @@ import (
 type Balance struct {
 	Coverage
 	Gateways    []GatewayShare `json:"gateways" doc:"Without excluded gateways and those that did not answer"`
-	Excess      int            `json:"excess" doc:"Sessions above the shares; 0 if each gateway is within 5 % of its share"`
-	Seconds     int            `json:"seconds" doc:"How long closing them takes at the fleet's closing rate"`
+	Excess      int            `json:"excess" doc:"Connections above the shares; 0 if each gateway is within 5 % of its share"`
+	Seconds     int            `json:"seconds" doc:"How long closing them takes at the close rate"`
 	Waiting     string         `json:"waiting,omitempty" doc:"Why a rebalance closes nothing at the moment"`
 	ZonesUneven bool           `json:"zones_uneven,omitempty" doc:"Each zone is even, but the zones differ from each other"`
 	Rebalance   *Rebalance     `json:"rebalance,omitempty" doc:"The running or latest rebalance"`
@@ -26,9 +26,9 @@ type GatewayShare struct {
 	Name     string `json:"name" doc:"Of the gateway"`
 	Zone     string `json:"zone,omitempty" doc:"Of the gateway"`
 	Sessions int    `json:"sessions" doc:"Connected devices"`
-	Share    int    `json:"share" doc:"Sessions that it should have"`
-	Excess   int    `json:"excess" doc:"Sessions that a rebalance would close"`
-	Spared   int    `json:"spared,omitempty" doc:"Sessions that stay because of their keep alive; only in a dry run"`
+	Share    int    `json:"share" doc:"Connections that it should have"`
+	Excess   int    `json:"excess" doc:"Connections that a rebalance would close"`
+	Spared   int    `json:"spared,omitempty" doc:"Connections that stay because of their keep alive; only in a dry run"`
 }
 
 // Rebalance is one attempt to spread the sessions evenly over the gateways.
@@ -38,7 +38,7 @@ type Rebalance struct {
 	Reason    string     `json:"reason,omitempty" doc:"Why it has stopped itself"`
 	Automatic bool       `json:"automatic,omitempty" doc:"The setting rebalance.auto started it"`
 	Excess    int        `json:"excess" doc:"At its start"`
-	Closed    int        `json:"closed" doc:"Closed sessions, without those of gateways that restarted meanwhile"`
+	Closed    int        `json:"closed" doc:"Closed connections, without those of gateways that restarted meanwhile"`
 	Started   time.Time  `json:"started" doc:"When it started"`
 	Ended     *time.Time `json:"ended,omitempty" doc:"When it ended"`
 }
@@ -51,7 +51,7 @@ type RebalanceResult struct {
 
 // RebalanceSettings apply to each rebalance of the gateways. Answers have all fields. In a patch, nil fields stay.
 type RebalanceSettings struct {
-	Auto                *bool     `json:"auto,omitempty" doc:"Start a rebalance when a gateway is 20 % and 50 sessions away from its share"`
+	Auto                *bool     `json:"auto,omitempty" doc:"Start a rebalance when a gateway is 20 % and 50 connections away from its share"`
 	AcrossZones         *bool     `json:"across_zones,omitempty" doc:"The load balancer may send a device to any zone"`
 	MaxKeepAliveSeconds *uint16   `json:"max_keep_alive_seconds,omitempty" maximum:"65535" doc:"Spare devices with a longer keep alive; 65535 spares none; 0: the default, 600"`
 	WarmUpSeconds       *uint16   `json:"warm_up_seconds,omitempty" maximum:"65535" doc:"Slow start of the load balancer; 0: the default, 60"`

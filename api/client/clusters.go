@@ -9,21 +9,21 @@ import (
 // ring and fields after the client's [Revision] stay as they are.
 // Bounds are those of the replicated tables; a refusal names the field and the bound.
 type ClusterSpec struct {
-	Driver         string            `json:"driver,omitempty" doc:"How the members are found: static (the address table), emqx (EMQX 5 and 6), emqx4, rabbitmq, vernemq or dns. Left out: the product that answers at the management URLs, or else emqx" example:"emqx"`
+	Driver         string            `json:"driver,omitempty" doc:"How the nodes are found: static (the address table), emqx (EMQX 5 and 6), emqx4, rabbitmq, vernemq or dns. Left out: the product that answers at the management URLs, or else emqx" example:"emqx"`
 	ManagementURLs []string          `json:"management_urls,omitempty" doc:"http or https URLs of the broker's management API, tried in order, without user info; for the driver dns, dns://NAME[:PORT] or dns://_SERVICE._tcp.NAME" nullable:"false"`
 	Credential     string            `json:"credential,omitempty" doc:"Where every gateway finds key:secret: env:NAME or file:/path, never the secret itself"`
 	ManagementCA   string            `json:"management_ca,omitempty" since:"2" doc:"Where every gateway finds the PEM certificates to trust for https management URLs: env:NAME or file:/path; left out: the system's"`
 	PollSeconds    *uint32           `json:"poll_seconds,omitempty" doc:"Seconds between two polls, 1 to 3600"`
-	RemoveAfter    *uint32           `json:"remove_after,omitempty" doc:"Polls a member must be missing before it counts as gone, 2 to 1000"`
+	RemoveAfter    *uint32           `json:"remove_after,omitempty" doc:"Polls a node must be missing before it counts as gone, 2 to 1000"`
 	Port           *uint16           `json:"port,omitempty" doc:"MQTT port of a node that the address table does not name, 1 to 65535"`
-	Addresses      map[string]string `json:"addresses,omitempty" doc:"Node name to host:port where devices reach it; with driver static this is the member list"`
+	Addresses      map[string]string `json:"addresses,omitempty" doc:"Node name to host:port where devices reach it; with driver static this is the node list"`
 	Weight         *uint32           `json:"weight,omitempty" doc:"Share of unknown devices under the policies weighted and least_loaded, 0 to 1000000"`
-	Ring           *RingSpec         `json:"ring,omitempty" doc:"Consistent hash of the members; left out: an existing cluster keeps its ring, and a new one gets the most even one"`
+	Ring           *RingSpec         `json:"ring,omitempty" doc:"Consistent hash of the nodes; left out: an existing cluster keeps its ring, and a new one gets the most even one"`
 	Channel        *ChannelSpec      `json:"channel,omitempty" doc:"How commands reach the devices of this cluster"`
 	TLS            *UpstreamTLS      `json:"tls,omitempty" doc:"TLS to the MQTT ports of the nodes; left out: plain TCP"`
 	ProxyProtocol  string            `json:"proxy_protocol,omitempty" doc:"v2: every connection to a node begins with a PROXY header that names the device's address; left out: none"`
 
-	ConnectsPerSecond     uint32 `json:"connects_per_second,omitempty" doc:"CONNECTs that reach the cluster in a second, from all gateways together, 1 to 1000000; 0 or left out: no bound"`
+	ConnectsPerSecond     uint32 `json:"connects_per_second,omitempty" doc:"CONNECTs that reach the cluster in a second, from all gateways together, 1 to 1000000; 0 or left out: no limit"`
 	NodeConnectsPerSecond uint32 `json:"node_connects_per_second,omitempty" doc:"The same for each of its nodes"`
 
 	DeviceLimits DeviceLimits `json:"device_limits,omitzero" since:"4" doc:"Limits for each device of the cluster"`
@@ -31,8 +31,8 @@ type ClusterSpec struct {
 	Sharing             string `json:"sharing,omitempty" since:"3" doc:"shared: the nodes share messages and sessions. separate: each is a broker of its own. Left out: by the driver"`
 	Sticky              *bool  `json:"sticky,omitempty" doc:"Devices are recorded and return to their node; false, for brokers that share all sessions: the consistent hash decides each time and nothing is written. Left out: true"`
 	Capacity            uint32 `json:"capacity,omitempty" since:"4" doc:"Devices that the brokers can serve. An alarm is raised at 80 %; nothing is refused. 0 or left out: max_devices"`
-	MaxDevices          uint32 `json:"max_devices,omitempty" doc:"Devices in this cluster from which on new ones are served but not recorded; 0 or left out: no bound"`
-	NewDevicesPerSecond uint32 `json:"new_devices_per_second,omitempty" doc:"New devices that are recorded in a second, by all gateways together, 1 to 1000000; more are served but not recorded. 0 or left out: no bound"`
+	MaxDevices          uint32 `json:"max_devices,omitempty" doc:"Devices in this cluster from which on new ones are served but not recorded; 0 or left out: no limit"`
+	NewDevicesPerSecond uint32 `json:"new_devices_per_second,omitempty" doc:"New devices that are recorded in a second, by all gateways together, 1 to 1000000; more are served but not recorded. 0 or left out: no limit"`
 
 	ReturnHome       *bool  `json:"return_home,omitempty" since:"2" doc:"Devices that are connected to another node than their own are disconnected once that is up again, so that they return to it. Left out: true"`
 	ReturnsPerSecond uint32 `json:"returns_per_second,omitempty" since:"2" doc:"Devices that return in a second, by all gateways together, 1 to 1000000; 0 or left out: 20"`
@@ -44,7 +44,7 @@ type ClusterSpec struct {
 
 	CarrySessions bool `json:"carry_sessions,omitempty" since:"3" doc:"Subscriptions, queued and retained messages follow a device when it leaves this cluster or its node"`
 
-	DeviceSubscriptions []string `json:"device_subscriptions,omitempty" since:"4" doc:"Topic filters of the devices whose own subscriptions no gateway has seen in full, at most 64. {key} and {client_id} stand for the device. The QoS is 1, unless a space and qos=0 or qos=2 follow the filter" nullable:"false"`
+	DeviceSubscriptions []string `json:"device_subscriptions,omitempty" since:"4" doc:"Topic filters of the devices whose own subscriptions no gateway has seen in full, at most 64 of 1024 bytes each. {key} and {client_id} stand for the device. The QoS is 1, unless a space and qos=0 or qos=2 follow the filter" nullable:"false"`
 }
 
 // UpstreamTLS says how the nodes of a cluster are met over TLS.
@@ -61,8 +61,8 @@ type UpstreamTLS struct {
 type RingSpec struct {
 	Algorithm   *uint8  `json:"algorithm,omitempty" doc:"1: a ring of partitions with the three parameters below. 2: rendezvous hashing, which is even; its parameters are 0"`
 	Partitions  *uint32 `json:"partitions,omitempty" doc:"Partitions of the ring, 4000 to 65536"`
-	Replication *uint32 `json:"replication,omitempty" doc:"Points of one member on the ring, 1 to 1000"`
-	LoadPercent *uint32 `json:"load_percent,omitempty" doc:"Bound of a member's share, in percent of the mean, 100 to 200"`
+	Replication *uint32 `json:"replication,omitempty" doc:"Points of one node on the ring, 1 to 1000"`
+	LoadPercent *uint32 `json:"load_percent,omitempty" doc:"Bound of a node's share, in percent of the mean, 100 to 200"`
 }
 
 // ChannelSpec says how commands reach the devices of a cluster.
@@ -84,11 +84,11 @@ type ChannelSpec struct {
 type Cluster struct {
 	Name         string      `json:"name"`
 	Spec         ClusterSpec `json:"spec"`
-	Nodes        int         `json:"nodes" doc:"Number of members"`
+	Nodes        int         `json:"nodes" doc:"Number of nodes"`
 	Devices      int         `json:"devices" doc:"Devices assigned to or placed in this cluster"`
 	Version      uint64      `json:"version" doc:"Version of the spec, for If-Match"`
-	NodesVersion uint64      `json:"nodes_version" doc:"Version of the member list"`
-	Trouble      string      `json:"trouble,omitempty" doc:"What keeps discovery from following the members; missing when nothing does"`
+	NodesVersion uint64      `json:"nodes_version" doc:"Version of the node list"`
+	Trouble      string      `json:"trouble,omitempty" doc:"What keeps discovery from following the nodes; missing when nothing does"`
 	NodesShare   bool        `json:"nodes_share,omitempty" doc:"The nodes count as sharing messages and sessions"`
 	OnStandby    bool        `json:"on_standby,omitempty" doc:"No node answered, and the standby has the devices now"`
 }
@@ -120,8 +120,8 @@ type Node struct {
 	Draining bool   `json:"draining" doc:"Gets no new devices; its devices are bound elsewhere when they connect again"`
 	Version  uint64 `json:"version" doc:"For If-Match"`
 
-	Close *CloseOrder `json:"close,omitempty" doc:"How the sessions on a draining node are closed; missing if they stay until the devices connect again"`
-	Held  string      `json:"held,omitempty" doc:"Why these sessions are not closed at the moment"`
+	Close *CloseOrder `json:"close,omitempty" doc:"How the connections on a draining node are closed; missing if they stay until the devices connect again"`
+	Held  string      `json:"held,omitempty" doc:"Why these connections are not closed at the moment"`
 
 	StopWarning string `json:"stop_warning,omitempty" doc:"Why the node is not safe to stop even after a drain"`
 
@@ -154,14 +154,14 @@ type NodeList struct {
 type NodePatch struct {
 	Draining *bool `json:"draining,omitempty"`
 	// Close needs a draining node. Devices see their connection close in both modes, so that they come back at once.
-	Close *CloseOrder `json:"close,omitempty" doc:"For the sessions on a draining node; next_connect ends the closing. per_second is kept as it is"`
+	Close *CloseOrder `json:"close,omitempty" doc:"For the connections on a draining node; next_connect ends the closing. per_second is kept as it is"`
 }
 
 // NodeRef is a node as a device record names it. The record keeps an id; a node that left its cluster has no name any more.
 type NodeRef struct {
 	ID   uint32 `json:"id"`
 	Name string `json:"name,omitempty" doc:"Missing when the node is gone"`
-	Gone bool   `json:"gone,omitempty" doc:"The node is no longer a member of the cluster"`
+	Gone bool   `json:"gone,omitempty" doc:"The node is no longer in the cluster"`
 }
 
 // String returns the node's name, or its id when it is gone; "" for nil.

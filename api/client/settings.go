@@ -29,22 +29,22 @@ type Settings struct {
 	Identity  string `json:"identity" doc:"Identity template: CONNECT to device key"`
 	Version   uint64 `json:"version" doc:"For If-Match; shared with the policy"`
 
-	Closing ClosingSettings `json:"closing" doc:"Bound of all closing of sessions, but that by a gateway which drains or stops"`
+	Closing ClosingSettings `json:"closing" doc:"Bound of all closing of connections, but that by a gateway which drains or stops"`
 	Expiry  ExpirySettings  `json:"expiry" doc:"When bindings of devices that are not seen any more go"`
 	Topics  *TopicSettings  `json:"topics,omitempty" doc:"Where the messages of applications go"`
 
-	Rebalance *RebalanceSettings `json:"rebalance,omitempty" doc:"How sessions are spread over the gateways"`
+	Rebalance *RebalanceSettings `json:"rebalance,omitempty" doc:"How connections are spread over the gateways"`
 }
 
 // ClosingSettings bound how sessions are closed whose device was moved or blocked, and those that somebody asks to end.
 type ClosingSettings struct {
-	PerSecond uint32 `json:"per_second" doc:"Sessions closed in a second on all gateways together"`
+	PerSecond uint32 `json:"per_second" doc:"Connections closed in a second on all gateways together"`
 	Stopped   bool   `json:"stopped" doc:"Nothing is closed; what was ordered is kept"`
 }
 
 // ExpirySettings say when the binding of a device goes that no session confirms, and its record with it when an operator said nothing about the device.
 type ExpirySettings struct {
-	Days   uint32 `json:"days" doc:"Days without a session after which a binding goes"`
+	Days   uint32 `json:"days" doc:"Days without a connection after which a binding goes"`
 	Never  bool   `json:"never" doc:"No binding ever goes by itself"`
 	PerDay uint32 `json:"per_day" doc:"Bindings that go in one day at most"`
 	Day    uint32 `json:"day" doc:"The replicated day; it advances at most once in 24 hours, whatever a clock says"`
@@ -61,7 +61,7 @@ type SettingsPatch struct {
 	DeviceTopics *[]string    `json:"device_topics,omitempty" doc:"Templates with {key}; empty: the default"`
 	OtherTopics  *OtherTopics `json:"other_topics,omitempty" doc:"For messages of applications that name no device"`
 
-	Rebalance *RebalanceSettings `json:"rebalance,omitempty" doc:"How sessions are spread over the gateways"`
+	Rebalance *RebalanceSettings `json:"rebalance,omitempty" doc:"How connections are spread over the gateways"`
 }
 
 // ClosingPatch changes ClosingSettings; what is left out stays.

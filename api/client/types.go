@@ -13,9 +13,9 @@ type Device struct {
 	Blocked   bool     `json:"blocked"`
 	Version   uint64   `json:"version" doc:"For If-Match"`
 	// SeenDaysAgo counts replicated days, of which none is shorter than 24 hours.
-	SeenDaysAgo *uint32 `json:"seen_days_ago,omitempty" doc:"Days since a session last confirmed the binding; missing without a binding"`
+	SeenDaysAgo *uint32 `json:"seen_days_ago,omitempty" doc:"Days since a connection last confirmed the binding; missing without a binding"`
 	// Enforce is the order of the last change, with the rate as it is kept.
-	Enforce *CloseOrder  `json:"enforce,omitempty" doc:"What the last change asked for sessions that it puts in the wrong place; missing for next_connect"`
+	Enforce *CloseOrder  `json:"enforce,omitempty" doc:"What the last change asked for connections that it puts in the wrong place; missing for next_connect"`
 	Shared  *SharedKey   `json:"shared,omitempty" doc:"Set if devices that routing rules tell apart from this one use its key too"`
 	Moves   *DeviceMoves `json:"moves,omitempty" doc:"The moves that took the device; not in lists of devices"`
 
@@ -38,7 +38,7 @@ type TenantHome struct {
 // sessions that began before the change, until the next change of the record.
 type CloseOrder struct {
 	Mode      string `json:"mode,omitempty" doc:"next_connect (nothing is closed; the default), close (the broker publishes the will) or disconnect (it does not)"`
-	PerSecond uint32 `json:"per_second,omitempty" doc:"Sessions closed in a second on all gateways together, 1 to 1000000, kept rounded down to 1, 2 or 5 times a power of ten; 0 or left out: as fast as the settings allow"`
+	PerSecond uint32 `json:"per_second,omitempty" doc:"Connections closed in a second on all gateways together, 1 to 1000000, kept rounded down to 1, 2 or 5 times a power of ten; 0 or left out: as fast as the settings allow"`
 }
 
 // DevicePage is one page of a listing, in an order that is not that of the keys but stays the same, on every gateway. NextCursor is empty on the last
@@ -57,7 +57,7 @@ type DevicePut struct {
 	PinStrict bool   `json:"pin_strict,omitempty" doc:"Refuse the device rather than fall back from its pin"`
 	Blocked   bool   `json:"blocked,omitempty"`
 
-	Close *CloseOrder `json:"close,omitempty" doc:"For sessions that this change puts in the wrong place; left out: next_connect"`
+	Close *CloseOrder `json:"close,omitempty" doc:"For connections that this change puts in the wrong place; left out: next_connect"`
 }
 
 // DevicePatch changes parts of a device record: what is left out stays. A record is made where there is none. At least one field is needed.
@@ -69,7 +69,7 @@ type DevicePatch struct {
 
 	BlockSeconds uint32 `json:"block_seconds,omitempty" maximum:"31536000" doc:"With blocked true: the block ends after so many seconds; 0 or left out: never"`
 
-	Close *CloseOrder `json:"close,omitempty" doc:"For sessions that are in the wrong place then; alone it orders this for the record as it is; left out: next_connect"`
+	Close *CloseOrder `json:"close,omitempty" doc:"For connections that are in the wrong place then; alone it orders this for the record as it is; left out: next_connect"`
 }
 
 // DeviceLine is one line of an import or an export (NDJSON). In an import, fields that are left out stay as they are. An import never closes

@@ -20,8 +20,10 @@ func (a *app) exportCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "export", Short: "Print clusters, rules, policy and settings as a file for apply", Args: cobra.NoArgs,
 		Long: `Print clusters, rules, policy, settings and shared topics as YAML that turnout apply reads. Credentials appear
-as references, never as secrets. For devices use turnout device export.`,
-		Example: "  turnout export > fleet.yaml",
+as references, never as secrets. For devices use turnout device export.
+
+The file leaves out closing.stopped, so that a routine apply does not end an emergency stop.`,
+		Example: "  turnout export > definitions.yaml",
 	}
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, _ []string) error {
 		fleet, err := fetchFleet(ctx, cl)
@@ -46,14 +48,37 @@ func fetchFleet(ctx context.Context, cl *client.Client) (client.Fleet, error) {
 func (a *app) applyCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "apply -f FILE", Short: "Make clusters, rules, policy and settings match a file", Args: cobra.NoArgs,
-		Long: `Make clusters, rules, policy, settings and shared topics match a YAML or JSON file, and print the differences.
+		Long: `Make clusters, rules, policy, settings and shared topics match a definitions file, and print the
+differences. The file is YAML or JSON of up to 256 MiB. A second run changes nothing. Apply and its dry run need the
+role admin, and have the same exit code.
 
-The whole file is checked first: if anything is invalid, nothing is written. A second run changes nothing. Sections and
-settings that the file leaves out stay as they are. A cluster's fields that it leaves out get their defaults. Clusters,
-static nodes, rules and shared topics are removed only with --prune.`,
-		Example: `  turnout export > fleet.yaml
-  turnout apply -f fleet.yaml --dry-run
-  turnout apply -f fleet.yaml --prune`,
+If the file leaves something out:
+
+  - A section or a setting stays as it is, even with --prune.
+  - A cluster, static node, rule or shared topic stays, unless you add --prune. A kept rule stays ahead of the
+    listed rule that followed it, or else goes last.
+  - A field of a cluster, a rule or the policy gets its default, but a cluster keeps its ring. The default driver is
+    static, or the product at management_urls. An empty credential, CA, certificate or server name counts as left
+    out.
+  - A shared topic without clusters joins all of them; an empty list is an error. Without a credential, it uses that
+    of each cluster's channel.
+
+The whole file is checked first. Nothing is written if a key is unknown, repeated or has no value, or if:
+
+  - a cluster cannot work, a rule looks like a mistake, or the change would destroy messages or lock out a pinned
+    device. --force overrides this. A broker that is down is only a warning.
+  - a rule names a node that is not discovered yet. Apply its cluster first.
+  - the identity template changes while devices are recorded. Add --change-identity.
+  - two shared filters overlap, and after some write neither would have all clusters of the other. Share one with
+    the clusters of both first.
+  - a pruned cluster has devices or an unfinished move, or a shared topic names it. Change that first.
+
+A rebalanced cluster keeps its ring even if an older file names another, unless you add --change-ring. A shared
+topic that a gateway has stopped stays stopped while its entry is unchanged. Apply does not test a shared topic's
+credential.`,
+		Example: `  turnout export > definitions.yaml
+  turnout apply -f definitions.yaml --dry-run
+  turnout apply -f definitions.yaml --prune`,
 	}
 	var o client.ApplyOptions
 	f := c.Flags()

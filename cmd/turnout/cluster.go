@@ -14,9 +14,11 @@ import (
 )
 
 func (a *app) clusterCommand() *cobra.Command {
-	return group("cluster", "Broker clusters and their nodes",
+	g := group("cluster", "Broker clusters and their nodes",
 		a.clusterAdd(), a.clusterSet(), a.clusterList(), a.clusterShow(), a.clusterRemove(), a.clusterRebalance(), a.clusterNodeCommand(),
 		a.clusterAdopt())
+	g.Long = clusterHelp
+	return g
 }
 
 // clusterFlags describe a broker cluster.
@@ -37,15 +39,7 @@ func (a *app) clusterAdd() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "add NAME",
 		Short: "Add a broker cluster",
-		Long: `Add a broker cluster. With --management-url, the gateways find its nodes by themselves, and --node sets the address of a
-node that devices must reach elsewhere. They recognise EMQX 4, 5 and 6, RabbitMQ and VerneMQ, and one URL is enough. For other
-brokers, give a DNS name as dns://NAME[:PORT] or dns://_SERVICE._tcp.NAME, or list the nodes with --node alone.
-
-The gateway first tests files, credentials, URLs and nodes. If the settings cannot work, it stores nothing; --force stores them without
-a test. A broker that is not up yet is only a warning. So is a channel that cannot log in, or that lacks a right which commands or
---carry-sessions need.
-
---management-url is the URL of the brokers. The URL of the gateway is TURNOUT_URL or --gateway-url.`,
+		Long:  clusterAddHelp,
 		Example: `  turnout cluster add west --management-url http://10.20.0.1:18083 --credential file:/run/secrets/west --channel emqx
   turnout cluster add pods --management-url dns://_mqtt._tcp.hivemq.iot.svc.cluster.local
   turnout cluster add lab --node a=10.30.0.1:1883 --node b=10.30.0.2:1883 --channel mqtt`,
@@ -82,8 +76,7 @@ func (a *app) clusterSet() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set NAME",
 		Short: "Change settings of a broker cluster",
-		Long: `Change settings of a broker cluster. Settings without a flag stay as they are. --management-url replaces the whole list of URLs; --node adds or
-changes one address. The change is refused if somebody else changed the cluster at the same time.`,
+		Long:  clusterSetHelp,
 		Example: `  turnout cluster set west --node emqx@10.20.0.3=broker-3.example:1883
   turnout cluster set lab --remove-node b --weight 0`,
 		Args:              cobra.ExactArgs(1),

@@ -20,11 +20,7 @@ func (a *app) clusterAdopt() *cobra.Command {
 	c := &cobra.Command{
 		Use: "adopt NAME", Short: "Record the clients of a running cluster at their present nodes",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeCluster(0),
-		Long: `Read the clients of a running cluster from its management API, and record each at its present node. Putting the
-gateways in front of the cluster then moves nobody. Offline clients with a persistent session are recorded too.
-
-Nobody is disconnected. Assignments, pins, blocks and routing rules stay in force, and the report counts the clients
-that they send elsewhere. Run the command again just before you switch, to catch clients that have reconnected.`,
+		Long: clusterAdoptHelp,
 		Example: `  turnout cluster adopt west --dry-run
   turnout cluster adopt west`,
 	}

@@ -17,24 +17,27 @@ func (a *app) nodeDrain() *cobra.Command {
 	c := &cobra.Command{
 		Use: "drain CLUSTER NODE", Short: "Drain a node: it gets no new devices, and its devices move to other nodes",
 		Args: cobra.ExactArgs(2), ValidArgsFunction: a.completeNode,
-		Long: `Drain a node, for example before maintenance. It gets no new devices, and its devices move to other nodes when they reconnect. With --close, the
-gateways also end the sessions on the node, so that the devices reconnect now. Devices that are pinned to the node stay.
+		Long: `Drain a node, for example before maintenance. It gets no new devices, and its devices move to other nodes
+when they reconnect. Devices that are pinned to the node stay.
 
-Nothing is closed while no other node of the cluster is up, while EMQX itself evacuates the node, or while closing is stopped in the settings.
+With --close, the gateways also close its connections, so that the devices reconnect now. Devices get no DISCONNECT,
+because some clients do not reconnect after one. Nothing is closed while no other node of the cluster is up, while
+EMQX itself evacuates the node, or while closing is stopped in the settings. A restored backup keeps the drain, but
+closes nothing.
 
 A node without connected devices may still hold sessions of sleeping devices and queues of applications. So --follow
-ends by saying whether it is safe to stop the node, and exits with 0 either way. Scripts test the answer with
-turnout cluster node show --check.`,
+ends by saying whether it is safe to stop the node, and exits with 0 either way. Ctrl-C ends only the display.
+Scripts test the answer with "turnout cluster node show --check".`,
 		Example: `  turnout cluster node drain west w2 --dry-run
   turnout cluster node drain west w2 --close disconnect --rate 50 --follow
   turnout cluster node undrain west w2`,
 	}
 	f := c.Flags()
-	choiceFlag(c, &order.Mode, "close", "", "what happens to the sessions on the node: next_connect leaves them until the device reconnects (default for a new drain), "+
+	choiceFlag(c, &order.Mode, "close", "", "what happens to the connections on the node: next_connect leaves them until the device reconnects (default for a new drain), "+
 		"close ends them and the node publishes the will, disconnect ends them without the will", "next_connect", "close", "disconnect")
-	f.Uint32Var(&order.PerSecond, "rate", 0, "maximum `NUMBER` of sessions that all gateways together close per second; 0 means the rate of the settings, which is never exceeded")
+	f.Uint32Var(&order.PerSecond, "rate", 0, "maximum `NUMBER` of connections that all gateways together close per second; 0 means the rate of the settings, which is never exceeded")
 	f.BoolVar(&follow, "follow", false,
-		"show how many sessions remain, until there are none; then say whether it is safe to stop the node")
+		"show how many connections remain, until there are none; then say whether it is safe to stop the node")
 	w := addChangeFlags(c, "")
 	c.MarkFlagsMutuallyExclusive("dry-run", "follow")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
@@ -61,7 +64,7 @@ turnout cluster node show --check.`,
 		}
 		if patch.Close != nil {
 			if n, err := cl.Node(ctx, args[0], args[1]); err == nil && n.Held != "" {
-				fmt.Fprintf(a.stderr, "turnout: cluster node drain: its sessions stay for now: %s\n", n.Held)
+				fmt.Fprintf(a.stderr, "turnout: cluster node drain: its connections stay for now: %s\n", n.Held)
 			}
 		}
 		return nil
@@ -96,14 +99,14 @@ func (a *app) followDrain(ctx context.Context, cl *client.Client, cluster, node 
 			last, same, stuck = left, 0, ""
 		}
 		if counts.Partial {
-			p.show(first-left, first, fmt.Sprintf("%d sessions left", left), "no answer from "+cells(gatewayNames(ctx, cl, counts.Missing))+"; remove a gateway that is gone for good")
+			p.show(first-left, first, fmt.Sprintf("%d connections left", left), "no answer from "+cells(gatewayNames(ctx, cl, counts.Missing))+"; remove a gateway that is gone for good")
 			return false, nil
 		}
 		if left == 0 {
-			p.show(first, first, "no sessions left", "")
+			p.show(first, first, "no connections left", "")
 			return true, nil
 		}
-		text, note := fmt.Sprintf("%d of %d sessions left", left, first), cmp.Or(n.Held, stuck)
+		text, note := fmt.Sprintf("%d of %d connections left", left, first), cmp.Or(n.Held, stuck)
 		if left < first && note == "" {
 			text += ", about " + remaining(now.Sub(began)*time.Duration(left)/time.Duration(first-left))
 		}

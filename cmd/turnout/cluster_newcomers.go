@@ -18,7 +18,8 @@ func (k *newcomerFlags) add(c *cobra.Command) {
 	f := c.Flags()
 	f.BoolVar(&k.sticky, "sticky", true, "record the node of each device, so that the device returns to it; use --sticky=false for brokers that share all sessions")
 	choiceFlag(c, &k.sharing, "sharing", "",
-		"whether the nodes share messages and sessions; by default they do if a management API lists them",
+		"whether the nodes share messages and sessions; by default they do if a management API lists them; "+
+			"see turnout help application-routing",
 		"shared", "separate", "default")
 	f.Uint32Var(&k.capacity, "capacity", 0, "`NUMBER` of devices that the brokers can serve; an alarm is raised at 80 %, and nothing is refused; 0 means --max-devices")
 	f.Uint32Var(&k.most, "max-devices", 0, "maximum `NUMBER` of recorded devices; further devices are served but not recorded; 0 means no limit")

@@ -11,7 +11,7 @@ import (
 )
 
 func (a *app) clusterNodeCommand() *cobra.Command {
-	return group("node", "Nodes of a broker cluster",
+	g := group("node", "Nodes of a broker cluster",
 		a.nodeList(),
 		a.nodeShow(),
 		a.nodeDrain(),
@@ -19,16 +19,25 @@ func (a *app) clusterNodeCommand() *cobra.Command {
 			func(ctx context.Context, cl *client.Client, cluster, node string, o client.WriteOptions) (client.WriteResult, error) {
 				return cl.DrainNode(ctx, cluster, node, false, o)
 			}),
-		a.nodeWrite("remove", "Remove a node from its cluster; discovery adds it again if it still finds the node", "removed",
-			func(ctx context.Context, cl *client.Client, cluster, node string, o client.WriteOptions) (client.WriteResult, error) {
-				return cl.DeleteNode(ctx, cluster, node, o)
-			}),
+		a.nodeRemove(),
 	)
+	g.Long = nodeHelp
+	return g
+}
+
+func (a *app) nodeRemove() *cobra.Command {
+	c := a.nodeWrite("remove", "Remove a node from its cluster; discovery adds it again if it still finds the node", "removed",
+		func(ctx context.Context, cl *client.Client, cluster, node string, o client.WriteOptions) (client.WriteResult, error) {
+			return cl.DeleteNode(ctx, cluster, node, o)
+		})
+	c.Long = nodeRemoveHelp
+	return c
 }
 
 func (a *app) nodeList() *cobra.Command {
 	c := &cobra.Command{
 		Use: "list CLUSTER", Short: "List the nodes of a broker cluster", Args: cobra.ExactArgs(1),
+		Long:              nodeListHelp,
 		ValidArgsFunction: a.completeCluster(0),
 	}
 	limit := addLimitFlags(c, "nodes", 0)

@@ -19,10 +19,12 @@ func (k *returnFlags) add(c *cobra.Command) {
 	f := c.Flags()
 	f.BoolVar(&k.home, "return-home", true, "disconnect devices that are connected to another node than their own once that is up again, so that they return to it")
 	f.BoolVar(&k.carry, "carry-sessions", false,
-		"subscriptions, queued and retained messages follow a device when it leaves this cluster or its node")
+		"subscriptions, queued and retained messages follow a device when it leaves this cluster or its node; "+
+			"see turnout help carry-brokers")
 	f.StringArrayVar(&k.subscriptions, "device-subscriptions", nil,
 		"`FILTERS` to carry for devices whose subscriptions no gateway has seen, separated by commas, as in "+
-			"'devices/{key}/cmd,all/# qos=0'; {client_id} works too; the default QoS is 1; '' removes them")
+			"'devices/{key}/cmd,all/# qos=0'; {client_id} works too; the default QoS is 1; '' removes them; "+
+			"see turnout help carry-subscriptions")
 	f.Uint32Var(&k.perSecond, "returns-per-second", 0, "maximum `NUMBER` of devices that all gateways together send back per second; 0 means 20")
 }
 

@@ -27,6 +27,7 @@ func (a *app) deviceAssign() *cobra.Command {
 	var strict bool
 	c := &cobra.Command{
 		Use: "assign KEY CLUSTER", Short: "Assign a device to a broker cluster, and optionally to one of its nodes", Args: cobra.ExactArgs(2),
+		Long:              deviceAssignHelp,
 		ValidArgsFunction: a.completeCluster(1),
 	}
 	c.Flags().StringVar(&pin, "pin", "", "pin the device to this `NODE` of the cluster; an empty name removes the pin")
@@ -57,6 +58,7 @@ func (a *app) deviceBlock(verb, short string, blocked bool) *cobra.Command {
 	k := &closeFlags{}
 	var length time.Duration
 	if blocked {
+		c.Long = deviceBlockHelp
 		k = addCloseFlags(c)
 		c.Flags().DurationVar(&length, "for", 0, "end the block after this `DURATION`, such as 30m or 48h")
 	}
@@ -102,7 +104,10 @@ func (a *app) deviceBlock(verb, short string, blocked bool) *cobra.Command {
 }
 
 func (a *app) deviceGet() *cobra.Command {
-	c := &cobra.Command{Use: "get KEY", Short: "Show the record of a device", Args: cobra.ExactArgs(1)}
+	c := &cobra.Command{
+		Use: "get KEY", Short: "Show the record of a device", Args: cobra.ExactArgs(1),
+		Long: deviceGetHelp,
+	}
 	return a.readCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		d, err := cl.Device(ctx, args[0])
 		if err != nil {
@@ -150,12 +155,7 @@ func (a *app) deviceRoute() *cobra.Command {
 	var clientID, username, commonName, listener, serverName, source, protocol string
 	c := &cobra.Command{
 		Use: "route KEY", Short: "Explain where the gateway would send a device now", Args: cobra.ExactArgs(1),
-		Long: `Explain where the gateway would send a device now. With --client-id, --username or --certificate-cn, it explains a CONNECT with these fields
-and such a certificate. Without --client-id, the client identifier is the one in KEY; write - for KEY to leave it empty. The gateway sends nothing to a
-broker and records nothing.
-
-Routing rules may also ask for --listener, --server-name, --source and --protocol. A rule that asks for something that is not given here is skipped, and
-the answer says so.`,
+		Long: deviceRouteHelp,
 	}
 	c.Flags().StringVar(&clientID, "client-id", "", "client identifier `TEXT` of the CONNECT")
 	c.Flags().StringVar(&username, "username", "", "user name `TEXT` of the CONNECT")

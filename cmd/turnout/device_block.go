@@ -50,7 +50,7 @@ func (a *app) noteBlocked(ctx context.Context, cl *client.Client, key string, kn
 	case err != nil:
 		note("it is not known whether the device is still connected: %s", oneLine(a.describe(err)))
 	case len(sessions.Items) > 0:
-		note("the device is still connected (%s); turnout session close ends that", counted(len(sessions.Items), "session"))
+		note("the device is still connected (%s); turnout session close ends that", counted(len(sessions.Items), "connection"))
 	case sessions.Partial:
 		note("no answer from %s; the device may still be connected there", cells(gatewayNames(ctx, cl, sessions.Missing)))
 	}

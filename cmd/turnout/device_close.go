@@ -16,9 +16,9 @@ type closeFlags struct {
 
 func addCloseFlags(c *cobra.Command) *closeFlags {
 	k := &closeFlags{}
-	choiceFlag(c, &k.mode, "close", "", "what happens to sessions that this change puts in the wrong place: next_connect leaves them until the device reconnects (default), "+
+	choiceFlag(c, &k.mode, "close", "", "what happens to connections that this change blocks or sends elsewhere: next_connect leaves them until the device reconnects (default), "+
 		"close ends them and the broker publishes the will, disconnect ends them without the will", "next_connect", "close", "disconnect")
-	c.Flags().Uint32Var(&k.rate, "close-rate", 0, "maximum `NUMBER` of sessions that all gateways together close per second for this change; 0 means the rate of the settings")
+	c.Flags().Uint32Var(&k.rate, "close-rate", 0, "maximum `NUMBER` of connections that all gateways together close per second for this change; 0 means the rate of the settings")
 	return k
 }
 

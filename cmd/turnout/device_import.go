@@ -49,17 +49,7 @@ func (a *app) deviceImport() *cobra.Command {
 	var skip bool
 	c := &cobra.Command{
 		Use: "import FILE|-", Short: "Import devices from CSV, .xlsx or JSON", Args: cobra.ExactArgs(1),
-		Long: `Import devices from a file, or from standard input if FILE is "-". The file is CSV with a header of the columns key, cluster, pin, pin_strict and
-blocked, in any order, or NDJSON with one object per line. Only key is required. A field that is missing or empty keeps its stored value.
-
-Import also reads .xlsx workbooks, JSON arrays, and the lists of AWS IoT, Azure IoT Hub and EMQX. If it is not certain
-which column has the device keys, the error lists the candidates for --key-column.
-
-Encoding and separator are detected. Titles above the header, empty rows and spaces around values are ignored; a key in
-double quotes keeps its spaces. The whole file is checked first: if a column is mistyped, a cluster or node is unknown, a value is
-impossible or two rows contradict each other, nothing is written. --dry-run has the exit code of the real run.
-
-The gateway commits the lines in batches. If it loses its leader meanwhile, the error names the last committed line. Importing the same lines again is safe.`,
+		Long: deviceImportHelp,
 		Example: `  turnout device import devices.csv --dry-run
   turnout device import devices.csv
   turnout device import inventory.xlsx --key-column 'Serial No.' --cluster west

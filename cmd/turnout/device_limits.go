@@ -74,9 +74,7 @@ func listLimitFields(l client.DeviceLimits) []field {
 func (a *app) deviceOffenders() *cobra.Command {
 	c := &cobra.Command{
 		Use: "offenders", Short: "List the devices above their limits, the worst first", Args: cobra.NoArgs,
-		Long: `List the devices that were above a limit in the last 15 minutes, ranked by how long.
-LIMIT is connects, messages or bytes for the limits of a cluster or rule, loop for reconnects under a shared
-connection rate, and client_id for two devices that fight over one. "turnout session top" ranks all devices.`,
+		Long: deviceOffendersHelp,
 	}
 	cluster := c.Flags().String("cluster", "", "only devices of this `CLUSTER`")
 	limit := c.Flags().Int("limit", 20, "at most `NUMBER` rows, up to 1000")

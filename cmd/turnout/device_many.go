@@ -286,7 +286,7 @@ func (a *app) blockMany(
 	order *client.CloseOrder, w *changeFlags,
 ) error {
 	if order != nil {
-		return usageError("--close is for one device; end the sessions of many with session close")
+		return usageError("--close is for one device; end the connections of many with session close")
 	}
 	change := client.DeviceLine{Blocked: &blocked}
 	if length > 0 {

@@ -45,6 +45,31 @@ var policyArgument = map[string]string{"cluster": "the name of a cluster", "ask"
 func (a *app) policySet() *cobra.Command {
 	c := &cobra.Command{
 		Use: "set refuse | cluster NAME | weighted | least_loaded | ask URL", Short: "Set the policy for unknown devices", Args: cobra.RangeArgs(1, 2),
+		Long: `Set the policy for devices that have no record and match no rule.
+
+  refuse        answers "not authorised"
+  cluster NAME  sends them to this cluster
+  weighted      spreads them by the clusters' weights
+  least_loaded  sends each to the cluster with the fewest connections for its weight
+  ask URL       asks your registry over HTTP
+
+least_loaded skips clusters that have weight 0, have no usable node, or are at --max-devices. If none is left, it
+refuses the device as no_cluster. Gateways exchange their counts every 5 s, less often above 50 gateways, and
+estimate in between. Until a gateway has counts, it uses weighted. The choice is recorded even with --sticky=false.
+If --new-devices-per-second prevents that, only this gateway remembers it, for at least its last 32,768 new devices.
+bootstrap.unknown.policy does not accept least_loaded.
+
+The URL of ask begins with http:// or https://, and has no user, password, query or fragment. Gateways use no proxy
+and follow no redirects. Each sends up to registry.max_requests requests at once, queues 10,000 more, and caches
+32,768 answers.
+
+Within --ask-timeout, a gateway retries after a refused or closed connection, an incomplete answer, and the statuses
+408, 429, 500, 502, 503 and 504. Pauses grow from 25 to 200 ms, or follow Retry-After. With the fallback later, it
+makes three attempts. Then the fallback decides. It decides at once after any other status than 200, an unknown
+cluster, or an answer without exactly one of cluster, refuse and later.
+
+After five failures in a row, a gateway sends one request at a time, and raises an alarm 5 s later. Other new
+devices get the fallback: later at once, any other after 0.3 s.`,
 		Example: `  turnout policy set cluster west
   turnout policy set ask https://registry.example.com/turnout --fallback weighted --ask-timeout 1s
   turnout policy set ask https://registry.example.com/turnout --fallback cluster --fallback-cluster west`,

@@ -12,13 +12,11 @@ import (
 )
 
 func (a *app) ruleCommand() *cobra.Command {
-	return group("rule", "Routing rules: which devices belong to which cluster",
+	g := group("rule", "Routing rules: which devices belong to which cluster",
 		a.ruleAdd(), a.ruleSet(), a.ruleMove(), a.ruleList(), a.ruleShow(), a.ruleRemove(), a.ruleApply())
+	g.Long = ruleHelp
+	return g
 }
-
-// patternHelp explains the values of the flags that match devices.
-const patternHelp = `Devices must have all of the given values. In a value, * stands for any text, and a regular expression (RE2) stands between slashes, such as
-'/^pump-[0-9]+$/'; without ^ and $ it may match any part.`
 
 // ruleFlags describe a rule.
 type ruleFlags struct {
@@ -122,10 +120,7 @@ func (a *app) putRule(
 func (a *app) ruleAdd() *cobra.Command {
 	c := &cobra.Command{
 		Use: "add NAME", Short: "Add a routing rule", Args: cobra.ExactArgs(1),
-		Long: `Add a routing rule. A gateway compares a device with the rules in their order when the device connects, and the first rule that matches counts.
-What an operator said about a single device (assign, pin, block) counts more. Without --before, --after or --position, the rule goes to the end.
-
-` + patternHelp,
+		Long: ruleAddHelp + "\n\n" + patternHelp,
 		Example: `  turnout rule add pumps --client-id 'pump-*' --cluster east
   turnout rule add lab --source 10.99.0.0/16 --continue --before pumps
   turnout rule add old --protocol 3.1 --refuse --position 1`,
@@ -151,7 +146,7 @@ What an operator said about a single device (assign, pin, block) counts more. Wi
 func (a *app) ruleSet() *cobra.Command {
 	c := &cobra.Command{
 		Use: "set NAME", Short: "Change a routing rule", Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeRule,
-		Long: `Change a routing rule. What has no flag stays as it is, and an empty value removes a condition. The change is refused if somebody else changed the
+		Long: `Change a routing rule. Settings without a flag stay, and an empty value removes a condition. The change is refused if somebody else changed the
 rule at the same time.
 
 ` + patternHelp,
@@ -233,7 +228,7 @@ func (a *app) ruleShow() *cobra.Command {
 
 func (a *app) ruleRemove() *cobra.Command {
 	c := &cobra.Command{
-		Use: "remove NAME", Short: "Remove a routing rule; its devices stay in the cluster where they are recorded", Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeRule,
+		Use: "remove NAME", Short: "Remove a routing rule; its devices follow the next matching rule, or their record", Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeRule,
 	}
 	w := addChangeFlags(c, "")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {

@@ -16,12 +16,7 @@ import (
 func (a *app) ruleApply() *cobra.Command {
 	c := &cobra.Command{
 		Use: "apply FILE", Short: "Replace all routing rules by those in a file", Args: cobra.ExactArgs(1),
-		Long: `Replace all routing rules by those in a YAML or JSON file; - is standard input. A list of rules alone will do, too. The output of rule list --output json is such a
-file. It has the version of the list, so applying it is refused if somebody changed the rules since; delete the version to replace them all the same.
-
-With --dry-run, the gateway stores nothing. It says what would change, and how many of the recorded devices would go to another cluster when they
-connect next. A record has only the device key and what the identity template puts there. If a rule asks for something else, such as the
-listener, the answer counts the devices for which that matters as uncertain.`,
+		Long: ruleApplyHelp,
 		Example: `  turnout rule apply rules.yaml --dry-run
 
   rules:

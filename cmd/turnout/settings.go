@@ -39,24 +39,30 @@ func (a *app) settingsSet() *cobra.Command {
 	var rate uint32
 	var stop, resume bool
 	c := &cobra.Command{
-		Use: "set", Short: "Set the rate of closing sessions, the expiry of bindings, device topics, and rebalancing", Args: cobra.NoArgs,
-		Long: `Set the rate at which gateways close sessions, when bindings expire, and where the messages of applications go.
+		Use: "set", Short: "Set the rate of closing connections, the expiry of bindings, device topics, and rebalancing", Args: cobra.NoArgs,
+		Long: `Change the settings that all gateways share.
 
---close-rate and --stop-closing apply to the sessions of devices that were moved or blocked with --close, and to session close and session
-duplicates. While closing is stopped, these two commands are refused, and the sessions of moved and blocked devices stay open until
---resume-closing. gateway drain has a rate of its own.
+--close-rate and --stop-closing apply to connections that gateways close because of --close, a rebalance or the end
+of a failover. "session close" and "session duplicates" share the rate, and go first. While closing is stopped,
+these two are refused, and the other connections stay open until --resume-closing. A gateway that drains or stops
+has its own rate.
 
-The binding of a device expires after --expire-days days without a session. The record of the device is then deleted, unless the device is
-assigned, pinned or blocked. A day lasts at least 24 hours, even if clocks are wrong.`,
+A device's binding expires after more than --expire-days days without a connection. Its record is then deleted,
+unless the device is assigned, pinned or blocked. A connection confirms the binding when it begins, and in the first
+six hours of each day. The leader counts days on its monotonic clock, so a wrong wall clock expires nothing, and a
+restart can only lengthen a day. "turnout settings show" prints the current day.
+
+--rebalance-auto starts a rebalance when a gateway is 20 % and 50 connections away from its share. It rests for 10
+minutes after a rebalance, and for 6 hours after one that was stopped.`,
 		Example: `  turnout settings set --close-rate 20
   turnout settings set --expire-days 90
   turnout settings set --device-topics 'devices/{key}/#,+/to/{key}' --other-topics all
   turnout settings set --stop-closing`,
 	}
 	f := c.Flags()
-	f.Uint32Var(&rate, "close-rate", 0, "maximum `NUMBER` of sessions that all gateways together close per second; 0 means the default of 100")
-	f.BoolVar(&stop, "stop-closing", false, "close no sessions until --resume-closing")
-	f.BoolVar(&resume, "resume-closing", false, "close sessions again")
+	f.Uint32Var(&rate, "close-rate", 0, "maximum `NUMBER` of connections that all gateways together close per second; 0 means the default of 100")
+	f.BoolVar(&stop, "stop-closing", false, "close no connections until --resume-closing")
+	f.BoolVar(&resume, "resume-closing", false, "close connections again")
 	c.MarkFlagsMutuallyExclusive("stop-closing", "resume-closing")
 	var expiry expiryFlags
 	expiry.add(c)

@@ -16,7 +16,7 @@ type expiryFlags struct {
 
 func (k *expiryFlags) add(c *cobra.Command) {
 	f := c.Flags()
-	f.Uint32Var(&k.days, "expire-days", 0, "`NUMBER` of days without a session after which the binding of a device expires; 0 means the default of 30")
+	f.Uint32Var(&k.days, "expire-days", 0, "`NUMBER` of days without a connection after which the binding of a device expires; 0 means the default of 30")
 	f.BoolVar(&k.never, "never-expire", false, "keep bindings for ever; --never-expire=false lets them expire again")
 	f.Uint32Var(&k.perDay, "expire-per-day", 0, "maximum `NUMBER` of bindings that expire per day; 0 means the default of 100000")
 }

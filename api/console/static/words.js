@@ -54,7 +54,7 @@ export function reasonColor(id) {
 
 const sentenceCase = id => id.charAt(0).toUpperCase() + id.slice(1).replaceAll('_', ' ')
 
-// troubles are what discovery can say about a cluster or one of its nodes. docs/tasks/clusters.md explains them.
+// troubles are what discovery can say about a cluster or one of its nodes. docs/alerts.md explains them.
 const troubles = {
   removal_held: 'many nodes disappeared at once; remove those that are gone', probe_refused: 'missing, and upstream.allow forbids to look whether it answers', unlisted: 'it probably left its cluster',
   missing: 'it is down', invalid_entry: 'the management API lists an entry that cannot be used', too_many_nodes: 'too many nodes', same_address: 'another node has the same address, so devices reach only one of them',
