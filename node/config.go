@@ -34,7 +34,7 @@ type Config struct {
 	Name string `yaml:"name"`
 	// Location of this gateway. [Votes are spread](docs/tasks/gateways.md) over the zones.
 	Zone string `yaml:"zone"`
-	// Raft log, snapshots and identity. Created with mode 0700. Must be a local disk, not NFS, and is used by one
+	// Directory of Raft log, snapshots and identity. Created with mode 0700. Must be a local disk, not NFS, and is used by one
 	// process at a time.
 	DataDir      string `yaml:"data_dir"`
 	proxy.Config `yaml:",inline"`

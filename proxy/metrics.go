@@ -42,7 +42,7 @@ const (
 	// The device was silent during its TLS handshake while others waited. Raise `tls_handshakes` if many devices are
 	// slow.
 	resultTLSDisplaced result = "tls_ousted"
-	// No node could serve the device: stopped, slow, a wrong certificate, a missing CA file …. Follow the cause;
+	// No node could serve the device: stopped, slow, a wrong certificate or a missing CA file. Follow the cause;
 	// `turnout cluster node list` shows it for every node.
 	resultUnavailable result = "unavailable"
 	// A stopping gateway turned the device away. It is only counted.

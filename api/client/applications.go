@@ -65,7 +65,7 @@ type ApplicationCheck struct {
 //   - `unavailable`: a broker or gateway did not answer in time.
 //   - `overflow`: the application reads QoS 0 messages too slowly.
 //   - `memory`: the application was disconnected, because the memory budget was full.
-//   - `too_many_filters`: the application is at the limit.
+//   - `too_many_filters`: the application has the maximum number of filters.
 //   - `not_stored`: the tables did not take the filters of a persistent session.
 //   - `bad_filter`, `bad_packet`: it breaks a rule of MQTT, or the filter is too long.
 //
@@ -79,6 +79,8 @@ type ApplicationCheck struct {
 // The gateway cannot count what a broker discards without a word. Brokers do that with a forbidden QoS 0 message,
 // and often with any forbidden message over MQTT 3.1.1. Mosquitto grants a filter that its ACL file forbids, and
 // delivers nothing.
+//
+// # Flags
 //
 // These are the reasons for a flag:
 //

@@ -16,7 +16,7 @@ var remedies = map[string]string{
 		"or with peer.auto_tls start or replace the authority.",
 	alarmReload:   "Install files for peer.tls that belong together and name this gateway; they are read within 30 s.",
 	alarmConflict: "Stop the gateway that runs on the copied data directory, and move the copy aside before you start it again.",
-	alarmDetached: "Join the existing cluster as a new gateway, or confirm a separate cluster as the alarm says.",
+	alarmDetached: "Join the existing installation as a new gateway, or confirm a separate one as the alarm says.",
 	alarmKey:      "If you are changing the gossip keys, finish that; otherwise make gossip_keys_file the same on all gateways.",
 	alarmDiffer:   "Save a backup of a gateway that agrees with the others, then move the data_dir of the one that differs aside, keep it, and join as a new gateway.",
 	alarmLeader:   "Start more than half of the voters, and check that they reach each other on their peer ports.",
@@ -41,7 +41,7 @@ var remedies = map[string]string{
 	AlarmApplicationOrder: "Check whether the application took an old message for the latest one; keep it connected during moves.",
 	AlarmApplicationAway:  "Start the application, or remove it with turnout application remove.",
 	AlarmApplicationReach: "Add the cluster to the clusters of the application's listener, or bring the devices back.",
-	AlarmRemovedNode:      "Stop the removed broker, or close the devices' sessions with turnout session close; they then reconnect.",
+	AlarmRemovedNode:      "Stop the removed broker, or close the devices' connections with turnout session close; they then reconnect.",
 	AlarmClientIDConflict: "Give one of the two devices another client ID; turnout device offenders lists all such pairs.",
 
 	AlarmApplicationRefused: "Apply the remedy that the alarm names, or change the application; turnout application list has all refusals.",

@@ -13,13 +13,13 @@ const (
 	// No record names a cluster for the device, and the [policy](docs/tasks/devices.md) refuses unknown devices. Use
 	// `turnout device assign`.
 	UnknownDevice Refusal = "unknown_device"
-	// The cluster of the device was removed, or there is none for new devices. Use `turnout device route`,
+	// The cluster of the device was removed, or there is none for new devices. Use `turnout device route` and
 	// `turnout policy show`.
 	NoCluster Refusal = "no_cluster"
-	// The cluster has no node with an address. Use `turnout cluster node list`, `turnout device pin`.
+	// The cluster has no node with an address. Use `turnout cluster node list` and `turnout device pin`.
 	NoNode Refusal = "no_node"
 	// The device is strictly pinned to a node that has left the cluster or has no address. Use
-	// `turnout cluster node list`, `turnout device pin`.
+	// `turnout cluster node list` and `turnout device pin`.
 	PinGone Refusal = "pin_gone"
 	// The gateway has not caught up with the others since its start, or is [detached](docs/tasks/gateways.md). Wait;
 	// see [alarms](docs/reference/health.md#alarms) if it stays so.

@@ -16,14 +16,14 @@ const (
 	ReasonText = "ws_text"
 	// The WebSocket client sent an unmasked frame (RFC 6455 §5.1). Update its library.
 	ReasonUnmasked = "ws_unmasked"
-	// The WebSocket client sent reserved bits, as of compressed frames, or a reserved opcode (§5.2). Update its
+	// The WebSocket client sent reserved bits, as of compressed frames, or a reserved opcode (RFC 6455 §5.2). Update its
 	// library.
 	ReasonReserved = "ws_reserved"
 	// The WebSocket client sent a frame above the size limit. Update its library.
 	ReasonOversized = "ws_oversized"
-	// The WebSocket client sent a control frame that is fragmented or longer than 125 bytes (§5.5). Update its library.
+	// The WebSocket client sent a control frame that is fragmented or longer than 125 bytes (RFC 6455 §5.5). Update its library.
 	ReasonControl = "ws_control"
-	// The WebSocket client sent a continuation of nothing, or a new message inside of another (§5.4). Update its
+	// The WebSocket client sent a continuation of nothing, or a new message inside of another (RFC 6455 §5.4). Update its
 	// library.
 	ReasonContinuation = "ws_continuation"
 	// The WebSocket client sent very many frames without payload at once. Update its library.
