@@ -10,6 +10,9 @@ import (
 // Config is the part of the configuration file below "api".
 type Config struct {
 	// The `host:port` to listen on. Port 0 takes a free one.
+	//
+	// Above 2048 connections the gateway closes those that are idle longest, so `/healthz` and `/readyz` stay
+	// reachable. After an upgrade that changes this key, the old address answers for two more seconds.
 	Address string `yaml:"address"`
 	// Turns on HTTPS.
 	TLS TLSConfig `yaml:"tls"`

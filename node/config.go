@@ -33,9 +33,16 @@ type Config struct {
 	// be a DNS label and appear in the certificate. If unset, it is the host name.
 	Name string `yaml:"name"`
 	// Location of this gateway. [Votes are spread](docs/tasks/gateways.md) over the zones.
+	//
+	// New voters come from the zone with the fewest. If one zone has two voters more than another that has a suitable
+	// gateway, one vote moves, at most one in 3 minutes.
 	Zone string `yaml:"zone"`
 	// Directory of Raft log, snapshots and identity. Created with mode 0700. Must be a local disk, not NFS, and is used by one
 	// process at a time.
+	//
+	// The error `is locked by another process` means that a gateway with this directory runs. A gateway refuses to
+	// start in an empty default directory while it finds unused data in the other default, as happens when you add or
+	// remove `--config`.
 	DataDir      string `yaml:"data_dir"`
 	proxy.Config `yaml:",inline"`
 	// The admin API and the console. On an address that is not loopback, a gateway does not start without TLS and

@@ -90,9 +90,15 @@ type ListenerConfig struct {
 	// The `host:port` to listen on. Port 0 takes a free one.
 	Address string `yaml:"address"`
 	// Turns on [TLS](docs/tasks/device-tls.md). Without this section, the listener uses plain TCP.
+	//
+	// The gateway does not support TLS 1.0 and 1.1, renegotiation, pre-shared keys, cipher suites with DHE, CCM,
+	// Camellia or RC4, SHA-1 signatures in handshakes or certificates, RSA keys below 1024 bits, or curves other than
+	// P-256, P-384, P-521 and Ed25519.
 	TLS *TLSConfig `yaml:"tls"`
 	// `accept`: trusted sources may send a PROXY header, version 1 or 2. `require`: each connection must come from a
 	// trusted source and have one. If unset, it is `off`.
+	//
+	// If the header names no address (`UNKNOWN`, `LOCAL` or AF_UNSPEC), the gateway uses the load balancer's.
 	ProxyProtocol string `yaml:"proxy_protocol"`
 	// Networks that may send a PROXY header, such as `[10.0.0.0/24]`.
 	Trusted []string `yaml:"trusted"`
@@ -129,8 +135,15 @@ type ListenerConfig struct {
 // load balancer passes forged headers on.
 type ForwardedConfig struct {
 	// The one header in which the proxies state the device's address, such as `X-Forwarded-For`.
+	//
+	// The device's address is the rightmost one outside `from`, or the leftmost if all are inside. Several header lines
+	// form one list, and `Forwarded` is read by its `for=` values (RFC 7239). If the header is missing or an entry is
+	// no address, the gateway uses the proxy that should have stated it. An entry without a port gets the proxy's
+	// source port. The address counts for rules, limits, the registry, logs, lists and the PROXY header to brokers.
 	Header string `yaml:"header"`
 	// Networks of the proxies, such as `[10.0.1.0/24]`.
+	//
+	// The header of any other sender is ignored. After a PROXY header, the address in that one is compared.
 	From []string `yaml:"from"`
 }
 

@@ -33,16 +33,34 @@ const (
 	// A gateway answers the leader but applies nothing.
 	alarmStill = "replication_stuck"
 	// The clock of this gateway differs from that of another.
+	//
+	// Gateways compare their clocks every 30 s. Raft, routes and tables do not depend on the clock, but certificates
+	// do. A gateway with a wrong clock keeps its connections and its role; if they break, it is cut off and serves
+	// devices from its tables until its clock is right.
 	alarmClock = "clock_skew"
 	// The peer certificate of this gateway or its CA expires soon, and needs [renewal](docs/tasks/security.md).
+	//
+	// It is also on before a certificate becomes valid. Connections between gateways survive the expiry, but new ones
+	// are refused, so a restarted gateway is isolated. It still serves devices from its tables.
 	alarmExpiry = "certificate_expiry"
 	// The files of `peer.tls` cannot be read. The previous certificate stays in use.
 	alarmReload = "certificate_reload"
 	// Two gateways claim the same identity in gossip.
+	//
+	// The gateway that was there first stays a member as long as it answers. Stop the other one and move its data
+	// directory aside; it then joins as a new gateway.
 	alarmConflict = "gossip_conflict"
 	// The gateway is a clone, or may have founded a second installation: [detached gateways](docs/tasks/gateways.md).
+	//
+	// There are three signs: members of another installation dial this gateway within ten minutes of its founding;
+	// `backup.dir` holds backups, or `data_dir` holds files of an earlier installation; or the leader says that another
+	// gateway runs with its id. The file `separate-cluster` in `data_dir` overrules the first two within seconds.
+	// Anybody who reaches the peer port can dial it, so an installation older than ten minutes only raises the alarm,
+	// and a gateway with device records serves again ten minutes after the last dial.
 	alarmDetached = "detached"
 	// Gossip arrives that none of this gateway's [keys](docs/tasks/security.md) decrypts.
+	//
+	// A gateway with an old key file is still a member and serves devices, but is missing in gossip.
 	alarmKey = "gossip_key"
 	// A gateway's tables differ from the leader's.
 	alarmDiffer = "tables_differ"
@@ -51,6 +69,8 @@ const (
 	// A voter is gone and no gateway can replace it.
 	alarmVoter = "voter_lost"
 	// A [scheduled backup](docs/tasks/backup.md) failed.
+	//
+	// The leader retries after 5 minutes, or at the next regular time if only the deletion of old backups failed.
 	alarmBackup = "backup_failed"
 	// A [restore](docs/tasks/backup.md) has begun, and it is not known whether the gateways took it.
 	alarmRestore = "restore_unconfirmed"
@@ -59,6 +79,9 @@ const (
 // The alarms of the other parts, for [Peer.SetAlarm].
 const (
 	// A changed file cannot be read. Its previous content stays in use.
+	//
+	// The log names the file once, and the gateway retries until it is correct. A PEM file is broken if any of its
+	// blocks is damaged or cut short.
 	AlarmFiles = "file_reload"
 	// A certificate or CA of a listener, the admin API or a cluster expires within 14 days.
 	AlarmCertificates = "tls_certificate_expiry"
@@ -97,8 +120,12 @@ const (
 	AlarmRegistry = "registry"
 
 	// An application on this gateway misses a broker.
+	//
+	// The application's gateway raises it after 5 s.
 	AlarmApplicationLeg = "application_leg"
 	// An application got a device's queued messages from two brokers.
+	//
+	// It names an application that got one device's messages from two brokers in its first minute of catching up.
 	AlarmApplicationOrder = "application_order"
 	// Devices of this gateway are connected to a node or cluster that the tables no longer have.
 	AlarmRemovedNode = "removed_node"
@@ -119,8 +146,17 @@ const (
 	AlarmShareStopped = "shared_topic_stopped"
 
 	// A broker lacks the subscriptions of an absent application.
+	//
+	// The leader raises it after 5 s.
 	AlarmApplicationAway = "application_away"
 	// A move, a rule or a standby took devices to a cluster that an application does not list.
+	//
+	// The leader raises it when a move, a rule or a standby took connected devices from a cluster that the application
+	// lists to one that it does not. A filter raises none if another member of its `$share` group lists the new
+	// cluster, if another application with the same filter lists the new cluster but not the old one, or if it has no
+	// wildcard or covers only one device. With over 1,024 such filters, the other application must have exactly the
+	// same ones. The alarm goes by each device's last move, and sees a rule's devices only if their sessions were
+	// carried. An assignment counts as your decision, so assign the devices to their new cluster to end the alarm.
 	AlarmApplicationReach = "application_reach"
 	// A cluster is at 80 % of its capacity, or would overfill its standby.
 	AlarmCapacity = "cluster_capacity"

@@ -17,20 +17,40 @@ import (
 // The caller of New replaces AutoTLS by the files that it has issued.
 type Config struct {
 	// The `host:port` to listen on for Raft and forwarded writes. Port 0 takes a free one.
+	//
+	// The port takes 2048 connections. Of these, 256 may be in their handshake, and 64 of those from one address (IPv6:
+	// one /64). A handshake may take 5 s and 1 KiB. A call may have 8 KiB of headers, and take 15 s to arrive and 45 s
+	// in all. The gateway that issues invites also accepts TLS without a client certificate, for one certificate
+	// request of at most 32 KiB.
 	Address string `yaml:"address"`
 	// The `host:port` at which other gateways reach `peer.address`, if that differs. A name is resolved for each
 	// connection.
 	Advertise string `yaml:"advertise"`
 	// Turns on mutual TLS 1.3. The certificate needs the DNS names `peer.turnout` and `<name>.peer.turnout`, with this
 	// gateway's `name` in lower case.
+	//
+	// `peer.turnout` marks a gateway, so other certificates of the same CA are refused; a wildcard does not count. The
+	// extended key usage must allow client and server authentication, or be absent. Both sides check that the
+	// certificate has the name that the other claims and the name that is listed for its id, and that the gateway that
+	// answers is the one that was called. A gateway whose own certificate lacks its name does not start.
+	//
+	// Changed files apply to new connections. An existing one ends, after its current call, only if `ca_file` no longer
+	// trusts it. To rename a gateway, give it a certificate with both names and restart it with the new `name`. Keep
+	// all names as they are while you turn TLS on.
 	TLS credentials.Files `yaml:"tls"`
 	// The `host:port` to listen on for gossip, over UDP and TCP.
+	//
+	// Over TCP it takes 64 connections, 16 from one address, with 5 s and 2 MiB each. Gossip only tells where gateways
+	// are. It never adds, promotes or removes one, and never changes a route.
 	GossipAddress string `yaml:"gossip_address"`
 	// Where other gateways reach `peer.gossip_address`, if that differs. A name is resolved once, on this host. It must
 	// not be a loopback address there: some systems have their own name in `/etc/hosts` as 127.0.1.1.
 	GossipAdvertise string `yaml:"gossip_advertise"`
 	// Base64 keys of 16, 24 or 32 bytes, one per line. The first encrypts, all decrypt. Mode 0600, or 0640 if root owns
 	// the file.
+	//
+	// The cipher is AES-GCM. Create a key with `openssl rand -base64 32`, and use a different one for each
+	// installation.
 	GossipKeysFile string `yaml:"gossip_keys_file"`
 	// Networks such as `10.0.0.0/8` from which gossip is accepted; must include this gateway's own address. If unset,
 	// any address is accepted.
@@ -39,14 +59,27 @@ type Config struct {
 	Join []string `yaml:"join"`
 	// How many empty gateways found the installation together: 1, 3 or 5. Later it only sets the number of voters: 5
 	// allows five, otherwise there are [up to three](docs/tasks/gateways.md). Use the same value on all gateways.
+	//
+	// With `1` and a `join` list, an empty gateway founds nothing while an address of the list does not answer, because
+	// that address may belong to an existing installation. `/readyz` names it.
 	Expect int `yaml:"expect"`
 	// Turnout [issues the certificate and the gossip key](docs/tasks/security.md), in place of `peer.tls` and
 	// `peer.gossip_keys_file`. It stays on while `data_dir` has that certificate and `peer.tls` is not set.
+	//
+	// A certificate is valid for a year and the CA for ten. After 30 days the gateway renews its certificate for the
+	// same key, even an expired one, unless the gateway was removed. If that fails, it logs
+	// `peer certificate not renewed` and retries at least hourly.
+	//
+	// The files are in `tls` in the data directory, and in no Raft log or backup. Every gateway has `gateway.crt`,
+	// `gateway.key`, `ca.crt` and `gossip.keys`. An invited one also has `join`, the gossip address from its invite,
+	// and `invite.sha256`. The first has the CA's `ca.key` and `invites.json` with the hashes of invites.
 	AutoTLS bool `yaml:"auto_tls"`
 	// An [invite](docs/tasks/security.md) for the first start; or put it in `TURNOUT_INVITE`. Either implies
 	// `peer.auto_tls`.
 	InviteFile string `yaml:"invite_file"`
 	// Allow addresses that are not loopback without TLS and gossip keys.
+	//
+	// Everybody who reaches the peer port can then read and write the tables, and each start logs a warning.
 	Insecure bool `yaml:"insecure"`
 }
 

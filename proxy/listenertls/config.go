@@ -21,8 +21,20 @@ type Config struct {
 	// The private key in PEM, without a passphrase.
 	KeyFile string `yaml:"key_file"`
 	// CAs of client certificates.
+	//
+	// Every certificate in the file is a trust anchor. Add all CAs above it too, or the gateway cannot see that one of
+	// them is revoked. Device certificates with a negative serial number are accepted.
 	ClientCAFile string `yaml:"client_ca_file"`
 	// [Revocation lists](docs/tasks/device-tls.md) of these CAs, PEM or DER, such as `[/etc/turnout/devices.crl]`.
+	//
+	// Lists may be version 1 or 2, several in one file. With this key set, lists inside `client_ca_file` count too, and
+	// all lists of a CA count. The result matches `openssl verify -crl_check_all`, except that a CA without a list has
+	// revoked nothing, an overdue list is used, and delta and indirect lists are not supported. An intermediate CA that
+	// publishes lists must be in `client_ca_file`.
+	//
+	// A list that is missing, broken or not signed by a CA in `client_ca_file` stops the start. A running gateway keeps
+	// the old lists and raises `file_reload`. It does the same if a list with revoked certificates disappears while its
+	// CA is still trusted, which a start does not notice. To revoke nothing, install an empty list.
 	ClientCRLFiles []string `yaml:"client_crl_files"`
 	// `off`, `optional` (if the device sends a certificate, it must be valid) or `require`. If unset, it is `require`
 	// with `client_ca_file`, and otherwise `off`.
@@ -32,13 +44,33 @@ type Config struct {
 	// Cipher suites of TLS 1.2 for [old devices](docs/tasks/device-tls.md), by their names in OpenSSL or RFC 5246, such
 	// as `[ECDHE-RSA-AES128-GCM-SHA256, AES128-SHA]`. The gateway chooses their order. TLS 1.3 suites are always on. If
 	// unset, Go's defaults apply.
+	//
+	// A device that supports only RSA key exchange needs `[AES128-SHA, AES128-GCM-SHA256]` and an RSA certificate.
+	// These have no forward secrecy, so give such devices their own listener.
 	CipherSuites []string `yaml:"cipher_suites"`
 	// Largest TLS record that devices get, 512 to 16384 bytes of data, for devices with small buffers. 0 means 16384.
+	//
+	// A record holds one MQTT packet, or several small ones of 512 bytes together. The gateway ignores a device's
+	// `max_fragment_length` and `record_size_limit`.
 	MaxRecordSize int `yaml:"max_record_size"`
 	// Keep the TLS connections of devices when the gateway is upgraded; see the [trade-off](docs/tasks/device-tls.md).
+	//
+	// It applies to connections made after the next restart or upgrade that use AES-GCM or ChaCha20-Poly1305.
+	// Connections with a CBC suite still reconnect, because its padding is hard to check in constant time, and so do
+	// all in FIPS 140 mode (`GODEBUG=fips140=on` or `only`), where Go's module must control the nonces. Keys pass over
+	// a private Unix socket pair and never reach a file or a log. From the first such connection on, the gateway
+	// disables core dumps for itself and its successors. Only one process ever encrypts for a connection, so a failed
+	// upgrade can cost a reconnect but never repeats a nonce.
 	HandOver bool `yaml:"hand_over"`
 	// How long after a full handshake a client may [resume its TLS session](docs/tasks/device-tls.md) at any gateway:
 	// `1m` to `168h`, or `0s` for never.
+	//
+	// A resumed device keeps the identity of its certificate, and revocation and expiry still apply. Ticket keys change
+	// four times per `resume_for`, and at least daily. They live only in memory and travel encrypted between gateways,
+	// even without peer TLS. They outlive upgrades and lost gateways, but not a stop of all gateways. TLS 1.3 makes a
+	// new key exchange each time, and the gateway accepts no early data. To void all tickets, install a certificate
+	// with a new private key. To test it, run `openssl s_client` with `-sess_out FILE` at one gateway and with
+	// `-sess_in FILE` at another, which prints `Reused`.
 	ResumeFor time.Duration `yaml:"resume_for"`
 }
 

@@ -25,6 +25,12 @@ import (
 type BackupConfig struct {
 	// Existing directory that the gateway [may write](docs/tasks/backup.md), which `config check` tests. Without it, no
 	// backups are scheduled.
+	//
+	// The systemd unit may write `/var/backups/turnout` and `/backup` if they exist at its start:
+	// `install -d -m 0700 -o turnout -g turnout DIRECTORY`. For another directory outside `/home` and `/tmp`, also add
+	// `ReadWritePaths=-DIRECTORY` under `[Service]` with `systemctl edit turnout`; `config check` does not see the
+	// unit's limits. With Docker, add `-v turnout-backup:/backup -e TURNOUT_BACKUP__DIR=/backup`. A gateway starts
+	// without the directory, and raises `backup_failed`.
 	Dir string `yaml:"dir"`
 	// Time between two backups, `1m` to `720h`.
 	Every time.Duration `yaml:"every"`
