@@ -40,10 +40,10 @@ func (a *API) registerConnections() {
 // ConnectionParams choose what the gateways remember.
 type ConnectionParams struct {
 	Device   string `query:"device" doc:"Device key or client identifier"`
-	Event    string `query:"event" enum:"refused,connected,ended"`
-	Reason   string `query:"reason"`
-	ClientID string `query:"client_id"`
-	Username string `query:"username"`
+	Event    string `query:"event" enum:"refused,connected,ended" doc:"Only entries of this kind"`
+	Reason   string `query:"reason" doc:"Only with this reason"`
+	ClientID string `query:"client_id" doc:"Only with this client identifier"`
+	Username string `query:"username" doc:"Only with this user name"`
 	Source   string `query:"source" doc:"Address such as 192.0.2.7, or network such as 192.0.2.0/24"`
 	Cluster  string `query:"cluster" doc:"Name of the broker cluster"`
 	Since    string `query:"since" doc:"Only what happened in this time before now, for example 12h"`
@@ -109,7 +109,7 @@ const maxGroups = 1000
 
 type countConnectionsInput struct {
 	ConnectionParams
-	By  string `query:"by" enum:"reason,client_id,username,source,cluster,listener" default:"reason"`
+	By  string `query:"by" enum:"reason,client_id,username,source,cluster,listener" default:"reason" doc:"What to group by"`
 	All bool   `query:"all" doc:"true: all groups instead of the largest 1000"`
 }
 

@@ -53,7 +53,7 @@ type FilterParams struct {
 	Contains string `query:"contains" maxLength:"256" doc:"Text anywhere in the device key"`
 	Cluster  string `query:"cluster" doc:"Name of the cluster in the record"`
 	Node     string `query:"node" doc:"Name of the node that the device is pinned or bound to; needs cluster"`
-	Blocked  string `query:"blocked" enum:"true,false"`
+	Blocked  string `query:"blocked" enum:"true,false" doc:"Only blocked devices, or only the others"`
 }
 
 func (a *API) filter(p *FilterParams) (fsm.DeviceFilter, *problem) {

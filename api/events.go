@@ -59,8 +59,8 @@ func (a *API) registerEvents() {
 type followEventsInput struct {
 	Type        string `query:"type" doc:"Types, separated by commas: refused, connected, ended, change, node, cluster, alarm, gateway" example:"refused,alarm"`
 	Device      string `query:"device" doc:"Device key or client identifier"`
-	Reason      string `query:"reason"`
-	Username    string `query:"username"`
+	Reason      string `query:"reason" doc:"Only with this reason"`
+	Username    string `query:"username" doc:"Only with this user name"`
 	Source      string `query:"source" doc:"Address such as 192.0.2.7, or network such as 192.0.2.0/24"`
 	Cluster     string `query:"cluster" doc:"Name of the broker cluster"`
 	Gateway     string `query:"gateway" doc:"Id or name of the gateway that saw it"`

@@ -32,7 +32,7 @@ type Config struct {
 	// Name of this gateway, up to 255 bytes. Its identity is a random id in `data_dir`. With `peer.tls` the name must
 	// be a DNS label and appear in the certificate. If unset, it is the host name.
 	Name string `yaml:"name"`
-	// Location of this gateway. [Votes are spread](docs/tasks/gateways.md) over the zones.
+	// Location of this gateway. [Votes are spread](docs/tasks/gateways.md#voters) over the zones.
 	//
 	// New voters come from the zone with the fewest. If one zone has two voters more than another that has a suitable
 	// gateway, one vote moves, at most one in 3 minutes.
@@ -82,7 +82,7 @@ type Config struct {
 	// What the gateway logs to standard error.
 	Log LogConfig `yaml:"log"`
 
-	// [Memory that clients can make the gateway hold](docs/reference/sizing.md), at least 16 MiB; 0 means half of the
+	// [Memory that clients can make the gateway hold](docs/reference/sizing.md#memory-budget), at least 16 MiB; 0 means half of the
 	// memory limit.
 	//
 	// The default is half of the smaller of the cgroup's limit and `GOMEMLIMIT`, read at the start. With a limit of 512
@@ -168,7 +168,7 @@ type BootstrapConfig struct {
 
 // PolicyConfig is the policy for unknown devices: refuse, cluster or weighted.
 type PolicyConfig struct {
-	// What to do with [unknown devices](docs/tasks/devices.md) at first: `refuse`, `cluster` or `weighted`.
+	// What to do with [unknown devices](docs/tasks/devices.md#unknown-devices) at first: `refuse`, `cluster` or `weighted`.
 	Policy string `yaml:"policy"`
 	// The cluster to which the policy `cluster` sends unknown devices.
 	Cluster string `yaml:"cluster"`

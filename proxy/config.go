@@ -45,7 +45,7 @@ type Config struct {
 	// open files that the process may have beyond 256.
 	MaxSessions int `yaml:"max_sessions"`
 	// Maximum CONNECTs per second on this gateway. Further ones get "connection rate exceeded". 0: unlimited. Limits
-	// per cluster: [Connection limits](docs/tasks/limits.md).
+	// per cluster: [Connection limits](docs/tasks/limits.md#limit-the-connection-rate).
 	ConnectsPerSecond int `yaml:"connects_per_second"`
 	// Concurrent TLS handshakes with devices, and the same number with broker nodes. More wait within `connect_wait`. A
 	// device that is silent for 2 s during its handshake loses its place to one that waits.
@@ -53,7 +53,7 @@ type Config struct {
 	// Let the kernel hold new connections for about a second until data arrives (`TCP_DEFER_ACCEPT`, Linux).
 	// Connections that end without a byte then cost nothing and are not counted as probes.
 	DeferAccept bool `yaml:"defer_accept"`
-	// [Batch system calls](docs/reference/sizing.md) where the host allows it. With `false`, the gateway makes no
+	// [Batch system calls](docs/reference/sizing.md#io_uring) where the host allows it. With `false`, the gateway makes no
 	// io_uring call.
 	//
 	// The shipped systemd unit allows io_uring. The Helm chart, `kernel.io_uring_disabled` and kernels before 5.18 get
@@ -68,7 +68,7 @@ type Config struct {
 	// connection breaks after 1.5 times that, but never earlier than `tcp_user_timeout`.
 	UserTimeout time.Duration `yaml:"tcp_user_timeout"`
 	// Local addresses for connections to brokers, used in turn, such as `[10.0.0.5, 10.0.0.6]`. Each adds a range of
-	// [source ports](docs/reference/sizing.md). One address allows about 28,000 connections to one broker address. If
+	// [source ports](docs/reference/sizing.md#source-ports). One address allows about 28,000 connections to one broker address. If
 	// unset, the system chooses.
 	SourceAddresses []string `yaml:"source_addresses"`
 	// End the older connection of a device that connects again to [another broker node](docs/tasks/connections.md). Set
@@ -115,7 +115,7 @@ type ListenerConfig struct {
 	// Web origins that may connect, such as `[https://app.example.com]`. Requests without an origin do not come from a
 	// browser and are always accepted. If unset or `["*"]`, any origin may connect.
 	WebSocketOrigins []string `yaml:"websocket_origins"`
-	// The [HTTP proxies](docs/tasks/load-balancers.md) in front of a listener with `websocket_path`, with both keys
+	// The [HTTP proxies](docs/tasks/load-balancers.md#http-proxies) in front of a listener with `websocket_path`, with both keys
 	// below.
 	Forwarded *ForwardedConfig `yaml:"forwarded"`
 	// `device` (if unset) or `application`, which gives backends [one connection to all

@@ -50,7 +50,7 @@ const (
 	// The gateway has no file descriptors left, and closed the connection at once. Raise its limit of open files, or
 	// add a gateway.
 	resultOverload result = "overload"
-	// Unfinished connections have filled the [memory budget](docs/reference/sizing.md). Block their source, or give the
+	// Unfinished connections have filled the [memory budget](docs/reference/sizing.md#memory-budget). Block their source, or give the
 	// gateway more memory.
 	resultMemory result = "memory"
 )

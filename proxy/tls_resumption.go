@@ -8,7 +8,7 @@ import (
 
 func newResumptionCounter() *prometheus.CounterVec {
 	return prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "turnout_tls_resumptions_total", Help: "Handshakes at listeners with resume_for: resumed, or why not.",
+		Name: "turnout_tls_resumptions_total", Help: "Handshakes at listeners with resume_for: resumed, or a reason that the description of that key explains.",
 	}, []string{"listener", "result"})
 }
 

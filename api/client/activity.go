@@ -37,8 +37,8 @@ type SessionRanking struct {
 type RankedSession struct {
 	Session
 	Traffic           float64 `json:"traffic" doc:"In the chosen direction; decides the rank"`
-	TrafficFromDevice float64 `json:"traffic_from_device"`
-	TrafficToDevice   float64 `json:"traffic_to_device"`
+	TrafficFromDevice float64 `json:"traffic_from_device" doc:"Traffic that the device sent"`
+	TrafficToDevice   float64 `json:"traffic_to_device" doc:"Traffic that the device received"`
 	Refused           float64 `json:"refused,omitempty" doc:"With count=connects: the part of traffic that was refused"`
 }
 
@@ -69,9 +69,9 @@ type PresenceList struct {
 
 // DevicePresence says whether a device is connected, and where its newest session is.
 type DevicePresence struct {
-	Key     string   `json:"key"`
+	Key     string   `json:"key" doc:"Device key"`
 	State   string   `json:"state" enum:"connected,offline,unknown" doc:"unknown: no connection was found, but a gateway did not answer"`
-	Cluster string   `json:"cluster,omitempty"`
+	Cluster string   `json:"cluster,omitempty" doc:"Name of the cluster"`
 	Node    *NodeRef `json:"node,omitempty"`
 }
 

@@ -26,8 +26,8 @@ type Adoption struct {
 // AdoptSkip counts the clients that were not recorded for one reason.
 type AdoptSkip struct {
 	Reason  string `json:"reason" doc:"One word of a fixed set, such as other_cluster"`
-	Text    string `json:"text"`
-	Clients int    `json:"clients"`
+	Text    string `json:"text" doc:"Explanation for people"`
+	Clients int    `json:"clients" doc:"Number of clients"`
 	Example string `json:"example" doc:"One of the client identifiers, shortened if it is long"`
 }
 

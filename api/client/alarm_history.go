@@ -14,8 +14,8 @@ const (
 
 // AlarmHistory is what was wrong between From and To.
 type AlarmHistory struct {
-	From         time.Time          `json:"from"`
-	To           time.Time          `json:"to"`
+	From         time.Time          `json:"from" doc:"Start of the period"`
+	To           time.Time          `json:"to" doc:"End of the period"`
 	Items        []AlarmHistoryItem `json:"items" nullable:"false" doc:"The latest start first"`
 	More         bool               `json:"more,omitempty" doc:"The limit has cut off older items"`
 	Gaps         []Period           `json:"gaps,omitempty" doc:"Times of which no gateway has a record"`
@@ -26,8 +26,8 @@ type AlarmHistory struct {
 
 // Period is a range of time.
 type Period struct {
-	From time.Time `json:"from"`
-	To   time.Time `json:"to"`
+	From time.Time `json:"from" doc:"Start of the period"`
+	To   time.Time `json:"to" doc:"End of the period"`
 }
 
 // AlarmHistoryItem is a problem with the problems that it caused.
@@ -40,13 +40,13 @@ type AlarmHistoryItem struct {
 type PastProblem struct {
 	Kind         string    `json:"kind" doc:"alarm, gateway, discovery, node or drain"`
 	Alarm        string    `json:"alarm,omitempty" doc:"Name of the alarm"`
-	Cluster      string    `json:"cluster,omitempty"`
-	Node         string    `json:"node,omitempty"`
+	Cluster      string    `json:"cluster,omitempty" doc:"Name of the cluster"`
+	Node         string    `json:"node,omitempty" doc:"Name of the node"`
 	Gateway      string    `json:"gateway,omitempty" doc:"Name of the gateway that was lost, or whose own alarm it was"`
 	Cause        string    `json:"cause" doc:"The last one, if it changed"`
 	State        string    `json:"state" enum:"active,ended,unknown" doc:"unknown: no gateway can say what happened after last_seen"`
-	Start        time.Time `json:"start"`
-	LastSeen     time.Time `json:"last_seen"`
+	Start        time.Time `json:"start" doc:"When it began"`
+	LastSeen     time.Time `json:"last_seen" doc:"When a gateway last saw the problem"`
 	End          time.Time `json:"end,omitzero" doc:"When a gateway found that it was over"`
 	EndUnwatched bool      `json:"end_unwatched,omitempty" doc:"It ended at some time between last_seen and end"`
 	Times        int       `json:"times" doc:"More than 1 if it came and went"`

@@ -10,9 +10,9 @@ import (
 // the last hour.
 type Application struct {
 	ID       string `json:"id" doc:"Made of listener, user and client identifier; the same on every gateway"`
-	ClientID string `json:"client_id"`
-	User     string `json:"user,omitempty"`
-	Listener string `json:"listener"`
+	ClientID string `json:"client_id" doc:"MQTT client identifier"`
+	User     string `json:"user,omitempty" doc:"MQTT user name"`
+	Listener string `json:"listener" doc:"Name of the listener"`
 	State    string `json:"state" enum:"connected,away,unknown" doc:"unknown: its last gateway did not answer"`
 
 	Persistent bool                   `json:"persistent" doc:"Brokers keep its messages while it is away"`
@@ -20,7 +20,7 @@ type Application struct {
 	Expires    *time.Time             `json:"expires,omitempty" doc:"When its session ends, unless it returns"`
 	Connection *ApplicationConnection `json:"connection,omitempty"`
 
-	FilterCount int              `json:"filter_count"`
+	FilterCount int              `json:"filter_count" doc:"Number of its topic filters"`
 	LegCount    int              `json:"leg_count" doc:"Clusters and separate nodes that it should hear"`
 	MissingLegs int              `json:"missing_legs" doc:"Of these, the ones that it misses"`
 	Problem     string           `json:"problem,omitempty" doc:"The first broker that it misses, and why"`
@@ -40,8 +40,8 @@ type Application struct {
 
 // ApplicationCheck is one condition for a device's message to reach an application. Brokers' access rules are not checked.
 type ApplicationCheck struct {
-	Result string `json:"result" enum:"ok,failed,unknown"`
-	Detail string `json:"detail"`
+	Result string `json:"result" enum:"ok,failed,unknown" doc:"Whether the condition holds"`
+	Detail string `json:"detail" doc:"Explanation for people"`
 }
 
 // ApplicationFailure counts the messages and filters of an application that did not get through for one reason, at all
@@ -98,8 +98,8 @@ type ApplicationCheck struct {
 type ApplicationFailure struct {
 	Outcome string    `json:"outcome" enum:"refused,dropped,flagged" doc:"dropped: the message was acknowledged or taken, and will never arrive. flagged: brokers took it, and it may miss a receiver"`
 	Reason  string    `json:"reason" doc:"As in turnout_application_refusals_total, or the reason of a flag"`
-	Count   uint64    `json:"count"`
-	Last    time.Time `json:"last"`
+	Count   uint64    `json:"count" doc:"How often it happened"`
+	Last    time.Time `json:"last" doc:"When it last happened"`
 	Detail  string    `json:"detail" doc:"Topic or filter of the last one, and the cause"`
 	Remedy  string    `json:"remedy,omitempty" doc:"The setting that would accept them"`
 }
@@ -107,19 +107,19 @@ type ApplicationFailure struct {
 // ApplicationConnection is the present connection of an application. Its counters start at 0.
 type ApplicationConnection struct {
 	Gateway     string    `json:"gateway" doc:"Name of the gateway"`
-	Remote      string    `json:"remote,omitempty"`
-	Protocol    string    `json:"protocol"`
-	Since       time.Time `json:"since"`
+	Remote      string    `json:"remote,omitempty" doc:"Address of the client"`
+	Protocol    string    `json:"protocol" doc:"Version of MQTT"`
+	Since       time.Time `json:"since" doc:"When it connected"`
 	Received    uint64    `json:"received" doc:"Messages to the application"`
 	Published   uint64    `json:"published" doc:"Messages from it that went to a broker"`
 	Refused     uint64    `json:"refused" doc:"Messages from it that were refused"`
-	LastRefusal string    `json:"last_refusal,omitempty"`
+	LastRefusal string    `json:"last_refusal,omitempty" doc:"Why a message was last refused"`
 }
 
 // ApplicationLeg is an application's session at one cluster, or at one node where nodes share no messages.
 type ApplicationLeg struct {
 	Name       string `json:"name" doc:"cluster or cluster/node"`
-	Connected  bool   `json:"connected"`
+	Connected  bool   `json:"connected" doc:"The connection to the broker is up"`
 	Subscribed bool   `json:"subscribed" doc:"The broker has granted all filters"`
 	Problem    string `json:"problem,omitempty" doc:"Why the application misses its messages"`
 	Warning    string `json:"warning,omitempty" doc:"What went wrong earlier, such as a lost session"`
@@ -133,7 +133,7 @@ type ApplicationList struct {
 
 // FilterList is one page of an application's filters, sorted.
 type FilterList struct {
-	Items      []string `json:"items" nullable:"false"`
+	Items      []string `json:"items" nullable:"false" doc:"Topic filters"`
 	NextCursor string   `json:"next_cursor,omitempty" doc:"Missing on the last page"`
 	Coverage
 }

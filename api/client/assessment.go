@@ -17,7 +17,7 @@ type Assessment struct {
 type Relocation struct {
 	From    string `json:"from" doc:"Name of a cluster"`
 	To      string `json:"to" doc:"The same as from if they only change their node"`
-	Devices int    `json:"devices"`
+	Devices int    `json:"devices" doc:"Number of devices"`
 }
 
 // Values of Finding.Severity.
@@ -30,13 +30,13 @@ const (
 // Finding is one thing that a change would cost, or that still depends on a broker.
 type Finding struct {
 	Kind     string   `json:"kind" doc:"Stable code, for programs" example:"sessions_left"`
-	Severity string   `json:"severity" enum:"loss,warning,unknown"`
+	Severity string   `json:"severity" enum:"loss,warning,unknown" doc:"How serious the finding is"`
 	Blocks   bool     `json:"blocks,omitempty" doc:"The change is refused unless the request has force=true"`
 	Count    int      `json:"count" doc:"How many of the unit the message is about"`
-	Unit     string   `json:"unit,omitempty" enum:"device,application,gateway,cluster,broker"`
-	Message  string   `json:"message"`
+	Unit     string   `json:"unit,omitempty" enum:"device,application,gateway,cluster,broker" doc:"What count counts"`
+	Message  string   `json:"message" doc:"Explanation for people"`
 	Examples []string `json:"examples,omitempty" doc:"Up to five keys or names of these"`
-	Remedy   string   `json:"remedy"`
+	Remedy   string   `json:"remedy" doc:"What to do about it"`
 }
 
 // Text returns the message and the remedy as one line.

@@ -16,9 +16,9 @@ type MoveSessions struct {
 // CarryReason counts the devices with one outcome.
 type CarryReason struct {
 	About   string `json:"about" enum:"waiting,not_carried,retained" doc:"The count that it explains, or retained messages"`
-	Reason  string `json:"reason" example:"not_connected"`
+	Reason  string `json:"reason" example:"not_connected" doc:"Code of the reason"`
 	Detail  string `json:"detail" doc:"The reason as a sentence"`
-	Devices int    `json:"devices"`
+	Devices int    `json:"devices" doc:"Number of devices"`
 }
 
 // ForceDeleteCluster is DeleteCluster, also if sessions wait there to be carried. Their messages are lost.

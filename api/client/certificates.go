@@ -8,10 +8,10 @@ import (
 // Certificate is a certificate or authority that a gateway uses.
 type Certificate struct {
 	Gateway     string    `json:"gateway" doc:"Id of the gateway"`
-	GatewayName string    `json:"gateway_name,omitempty"`
+	GatewayName string    `json:"gateway_name,omitempty" doc:"Name of the gateway"`
 	Use         string    `json:"use" doc:"What it is for, for people" example:"certificate of the admin API"`
 	File        string    `json:"file,omitempty" doc:"Path, or env:NAME"`
-	Subject     string    `json:"subject,omitempty"`
+	Subject     string    `json:"subject,omitempty" doc:"Subject of the certificate"`
 	NotAfter    time.Time `json:"not_after" doc:"When it expires"`
 }
 

@@ -14,9 +14,9 @@ type Change struct {
 	From      string    `json:"from,omitempty" doc:"Address of the client"`
 	RequestID string    `json:"request_id,omitempty" doc:"The request's X-Request-Id, which is also in the audit log"`
 	Operation string    `json:"operation" doc:"What was done, such as assign device"`
-	Device    string    `json:"device,omitempty"`
-	Cluster   string    `json:"cluster,omitempty"`
-	Node      string    `json:"node,omitempty"`
+	Device    string    `json:"device,omitempty" doc:"Device key"`
+	Cluster   string    `json:"cluster,omitempty" doc:"Name of the cluster"`
+	Node      string    `json:"node,omitempty" doc:"Name of the node"`
 	Gateway   string    `json:"gateway,omitempty" doc:"Id of the gateway"`
 	Name      string    `json:"name,omitempty" doc:"Name of anything else, such as a routing rule"`
 

@@ -82,7 +82,7 @@ type ChannelSpec struct {
 
 // Cluster is a broker cluster as it is stored. Its spec may be sent back by PUT unchanged.
 type Cluster struct {
-	Name         string      `json:"name"`
+	Name         string      `json:"name" doc:"Name of the cluster"`
 	Spec         ClusterSpec `json:"spec"`
 	Nodes        int         `json:"nodes" doc:"Number of nodes"`
 	Devices      int         `json:"devices" doc:"Devices assigned to or placed in this cluster"`
@@ -102,7 +102,7 @@ type ClusterCheck struct {
 // ClusterFinding is one problem with the settings of a broker cluster.
 type ClusterFinding struct {
 	Location string `json:"location" doc:"Part of the request, as in the errors of a problem document" example:"body.credential"`
-	Message  string `json:"message"`
+	Message  string `json:"message" doc:"Explanation for people"`
 	Wrong    bool   `json:"wrong" doc:"true: the cluster cannot work with these settings. false: the reason may pass, for example if a broker is not up yet"`
 }
 
@@ -113,7 +113,7 @@ type ClusterList struct {
 
 // Node is one member of a broker cluster.
 type Node struct {
-	Name     string `json:"name"`
+	Name     string `json:"name" doc:"Name of the node"`
 	ID       uint32 `json:"id" doc:"Given when the node joined the table; never given to another node"`
 	Address  string `json:"address" doc:"host:port for MQTT, empty while unknown"`
 	State    string `json:"state" doc:"up, down, suspect or evacuating"`
@@ -130,10 +130,10 @@ type Node struct {
 
 // NodeFailure says why a gateway could not use a broker node for the last device that it sent there.
 type NodeFailure struct {
-	Cluster     string    `json:"cluster"`
-	Node        string    `json:"node"`
+	Cluster     string    `json:"cluster" doc:"Name of the cluster"`
+	Node        string    `json:"node" doc:"Name of the node"`
 	Gateway     string    `json:"gateway,omitempty" doc:"Id of the gateway that saw it; missing for the one that answers"`
-	GatewayName string    `json:"gateway_name,omitempty"`
+	GatewayName string    `json:"gateway_name,omitempty" doc:"Name of the gateway"`
 	Reason      string    `json:"reason" doc:"One word of a fixed set, such as connection_refused or certificate_name"`
 	Text        string    `json:"text" doc:"What happened and what to do"`
 	At          time.Time `json:"at" doc:"Time of the last failure"`
@@ -152,14 +152,14 @@ type NodeList struct {
 
 // NodePatch is the operator's word on a node.
 type NodePatch struct {
-	Draining *bool `json:"draining,omitempty"`
+	Draining *bool `json:"draining,omitempty" doc:"The node is being drained"`
 	// Close needs a draining node. Devices see their connection close in both modes, so that they come back at once.
 	Close *CloseOrder `json:"close,omitempty" doc:"For the connections on a draining node; next_connect ends the closing. per_second is kept as it is"`
 }
 
 // NodeRef is a node as a device record names it. The record keeps an id; a node that left its cluster has no name any more.
 type NodeRef struct {
-	ID   uint32 `json:"id"`
+	ID   uint32 `json:"id" doc:"Id of the node"`
 	Name string `json:"name,omitempty" doc:"Missing when the node is gone"`
 	Gone bool   `json:"gone,omitempty" doc:"The node is no longer in the cluster"`
 }

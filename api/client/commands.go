@@ -71,22 +71,22 @@ type BatchEvent struct {
 // BatchStart says that a batch is valid.
 type BatchStart struct {
 	Commands int  `json:"commands" doc:"Records that change during the batch may make it more or fewer"`
-	DryRun   bool `json:"dry_run,omitempty"`
+	DryRun   bool `json:"dry_run,omitempty" doc:"The request was only a dry run"`
 }
 
 // BatchResult is the outcome of one command of a batch.
 type BatchResult struct {
-	Key  string `json:"key"`
+	Key  string `json:"key" doc:"Device key"`
 	Line int    `json:"line,omitempty" doc:"Line of the request, for a listed device"`
 	CommandResult
 }
 
 // BatchSummary counts the results of a batch.
 type BatchSummary struct {
-	Commands int            `json:"commands"`
-	Outcomes map[string]int `json:"outcomes"`
-	Repeated int            `json:"repeated,omitempty"`
-	Replies  int            `json:"replies,omitempty"`
+	Commands int            `json:"commands" doc:"Number of commands"`
+	Outcomes map[string]int `json:"outcomes" doc:"Number of commands by outcome"`
+	Repeated int            `json:"repeated,omitempty" doc:"Commands whose id had been used before"`
+	Replies  int            `json:"replies,omitempty" doc:"Commands that got a reply"`
 	Stopped  string         `json:"stopped,omitempty" doc:"Why it ended early. Commands without a result were not sent"`
 }
 

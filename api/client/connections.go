@@ -19,18 +19,18 @@ type Connection struct {
 	ClientID    string              `json:"client_id" doc:"The first 256 bytes; what is not UTF-8 is replaced"`
 	Username    string              `json:"username" doc:"The same"`
 	Remote      string              `json:"remote" doc:"Address of the device"`
-	Listener    string              `json:"listener"`
+	Listener    string              `json:"listener" doc:"Name of the listener"`
 	Protocol    string              `json:"protocol,omitempty" doc:"Version of MQTT"`
-	Cluster     string              `json:"cluster,omitempty"`
+	Cluster     string              `json:"cluster,omitempty" doc:"Name of the cluster"`
 	Node        string              `json:"node,omitempty" doc:"The node that accepted the device"`
 	Attempts    []ConnectionAttempt `json:"attempts,omitempty" doc:"Nodes that did not accept the device, in order"`
 	Gateway     string              `json:"gateway" doc:"Id of the gateway"`
-	GatewayName string              `json:"gateway_name,omitempty"`
+	GatewayName string              `json:"gateway_name,omitempty" doc:"Name of the gateway"`
 }
 
 // ConnectionAttempt is an attempt at a broker node that did not accept the device.
 type ConnectionAttempt struct {
-	Node   string `json:"node"`
+	Node   string `json:"node" doc:"Name of the node"`
 	Reason string `json:"reason" doc:"As in turnout_upstream_attempts_total"`
 	Cause  string `json:"cause" doc:"The reason in words"`
 }
@@ -45,7 +45,7 @@ type ConnectionList struct {
 
 // ConnectionCounts counts what the gateways remember.
 type ConnectionCounts struct {
-	By     string            `json:"by"`
+	By     string            `json:"by" doc:"What the entries are grouped by"`
 	Groups []ConnectionGroup `json:"groups" nullable:"false" doc:"The highest counts first, at most 1000 without all=true"`
 	More   bool              `json:"more,omitempty" doc:"There are more groups"`
 
@@ -55,10 +55,10 @@ type ConnectionCounts struct {
 
 // ConnectionGroup counts what has one value in common.
 type ConnectionGroup struct {
-	Value   string    `json:"value"`
-	Count   uint64    `json:"count"`
+	Value   string    `json:"value" doc:"The value that the entries share"`
+	Count   uint64    `json:"count" doc:"How often it happened"`
 	Devices int       `json:"devices" doc:"Each counts once, however many gateways it tried"`
-	Last    time.Time `json:"last"`
+	Last    time.Time `json:"last" doc:"When it last happened"`
 }
 
 // ConnectionQuery chooses what the gateways remember. Zero fields match all.

@@ -17,16 +17,16 @@ type DeviceLimits struct {
 
 // Offender is a device that was above one limit in the last 15 minutes, or a client ID that two devices fight over.
 type Offender struct {
-	Key       string    `json:"key"`
-	ClientID  string    `json:"client_id"`
+	Key       string    `json:"key" doc:"Device key"`
+	ClientID  string    `json:"client_id" doc:"MQTT client identifier"`
 	Cluster   string    `json:"cluster,omitempty" doc:"Missing if the device was refused before it was routed"`
 	Limit     string    `json:"limit" doc:"connects, messages or bytes; loop: reconnects under a shared rate; client_id: a fight"`
 	Action    string    `json:"action" doc:"What the gateway did last: slowed, refused or reported"`
 	Count     uint64    `json:"count" doc:"Connects, messages or bytes that this happened to; recent takeovers in a fight"`
 	Seconds   int       `json:"seconds" doc:"Seconds in which the device was above the limit; decides the rank"`
 	Addresses []string  `json:"addresses" nullable:"false" doc:"Up to four IP addresses of the device"`
-	First     time.Time `json:"first"`
-	Last      time.Time `json:"last"`
+	First     time.Time `json:"first" doc:"When it first happened"`
+	Last      time.Time `json:"last" doc:"When it last happened"`
 }
 
 // OffenderList has the worst devices first. Each gateway remembers at most 1,000.

@@ -11,7 +11,7 @@ type DeviceMoves struct {
 // DeviceMove is a move, a rebalance or a revert that gave a device another home.
 type DeviceMove struct {
 	Move     uint32    `json:"move" doc:"Number of the move"`
-	Kind     string    `json:"kind" enum:"move,rebalance,revert"`
+	Kind     string    `json:"kind" enum:"move,rebalance,revert" doc:"Kind of the move"`
 	From     string    `json:"from" doc:"Name of the cluster"`
 	FromNode string    `json:"from_node,omitempty" doc:"Missing if the device had no node"`
 	To       string    `json:"to" doc:"Name of the cluster"`

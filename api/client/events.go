@@ -26,22 +26,22 @@ type Event struct {
 	ID          string              `json:"id,omitempty" doc:"Where to go on after this event"`
 	Type        string              `json:"type" enum:"refused,connected,ended,change,node,alarm,gateway,missed"`
 	Time        time.Time           `json:"time" doc:"By the gateway's clock"`
-	State       string              `json:"state,omitempty"`
+	State       string              `json:"state,omitempty" doc:"New state of the node, alarm or gateway"`
 	Reason      string              `json:"reason,omitempty" doc:"One of a fixed set"`
 	Cause       string              `json:"cause,omitempty" doc:"The reason in words"`
-	Count       uint64              `json:"count,omitempty"`
+	Count       uint64              `json:"count,omitempty" doc:"Number of events that this one stands for; with the type missed, 0 if unknown"`
 	Key         string              `json:"key,omitempty" doc:"Device key"`
-	ClientID    string              `json:"client_id,omitempty"`
-	Username    string              `json:"username,omitempty"`
+	ClientID    string              `json:"client_id,omitempty" doc:"MQTT client identifier"`
+	Username    string              `json:"username,omitempty" doc:"MQTT user name"`
 	Remote      string              `json:"remote,omitempty" doc:"Address of the device"`
-	Listener    string              `json:"listener,omitempty"`
+	Listener    string              `json:"listener,omitempty" doc:"Name of the listener"`
 	Protocol    string              `json:"protocol,omitempty" doc:"Version of MQTT"`
-	Cluster     string              `json:"cluster,omitempty"`
-	Node        string              `json:"node,omitempty"`
+	Cluster     string              `json:"cluster,omitempty" doc:"Name of the cluster"`
+	Node        string              `json:"node,omitempty" doc:"Name of the node"`
 	Attempts    []ConnectionAttempt `json:"attempts,omitempty" doc:"Nodes that did not accept the device, in order"`
 	Change      *Change             `json:"change,omitempty"`
 	Gateway     string              `json:"gateway,omitempty" doc:"Id of the gateway"`
-	GatewayName string              `json:"gateway_name,omitempty"`
+	GatewayName string              `json:"gateway_name,omitempty" doc:"Name of the gateway"`
 }
 
 // EventQuery chooses events. Zero fields match all. Events of the types gateway (missing, back) and missed always come.

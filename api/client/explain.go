@@ -7,23 +7,23 @@ import (
 
 // ExplainNode is one node that a device would be tried on, in order.
 type ExplainNode struct {
-	Name     string `json:"name"`
-	Address  string `json:"address"`
-	State    string `json:"state"`
-	Draining bool   `json:"draining,omitempty"`
+	Name     string `json:"name" doc:"Name of the node"`
+	Address  string `json:"address" doc:"Address of the node"`
+	State    string `json:"state" doc:"State of the node"`
+	Draining bool   `json:"draining,omitempty" doc:"The node is being drained"`
 	Reason   string `json:"reason" doc:"Why it is on the list at this place: pin, rule, binding or ring"`
 	Problem  string `json:"problem,omitempty" doc:"Why this gateway could not use the node for the last device that it sent there"`
 }
 
 // Explanation says where a gateway would send a device now, and why.
 type Explanation struct {
-	Key        string        `json:"key"`
+	Key        string        `json:"key" doc:"Device key"`
 	DerivedKey *string       `json:"derived_key,omitempty" doc:"Key that the identity template makes of the synthetic CONNECT"`
 	Verdict    string        `json:"verdict" doc:"route or refuse; unknown if the answer is outside the clusters of a limited token"`
 	Reason     string        `json:"reason" doc:"What decided: blocked, assigned, placed, policy, unknown, no_node ..."`
 	Detail     string        `json:"detail,omitempty" doc:"How it was decided, in sentences"`
 	Steps      []string      `json:"steps,omitempty" doc:"The sentences of detail"`
-	Cluster    string        `json:"cluster,omitempty"`
+	Cluster    string        `json:"cluster,omitempty" doc:"Name of the cluster"`
 	Rule       string        `json:"rule,omitempty" doc:"The routing rule that matches"`
 	Skipped    []SkippedRule `json:"skipped_rules,omitempty" doc:"Rules ahead of it, or all rules if none matches"`
 	Nodes      []ExplainNode `json:"nodes" nullable:"false" doc:"Nodes in the order they would be tried"`
@@ -35,7 +35,7 @@ type Explanation struct {
 
 // SkippedRule is a routing rule that does not apply to the device.
 type SkippedRule struct {
-	Name    string `json:"name"`
+	Name    string `json:"name" doc:"Name of the rule"`
 	Fact    string `json:"fact" doc:"What does not match, such as client ID"`
 	Unknown bool   `json:"unknown,omitempty" doc:"The request does not say this about the device, so the rule may match when it connects"`
 }

@@ -19,7 +19,7 @@ type Fleet struct {
 
 // FleetSharedTopic is what an operator decides about a shared topic.
 type FleetSharedTopic struct {
-	Filter     string   `json:"filter"`
+	Filter     string   `json:"filter" doc:"Topic filter"`
 	Clusters   []string `json:"clusters,omitempty" nullable:"false" doc:"Names of the clusters that it joins; default: * for all"`
 	Credential string   `json:"credential,omitempty" doc:"Reference to the login at the brokers; default: that of each cluster's channel"`
 }
@@ -33,15 +33,15 @@ const (
 
 // FleetChange is the difference in one object.
 type FleetChange struct {
-	Action string       `json:"action" enum:"add,update,remove"`
+	Action string       `json:"action" enum:"add,update,remove" doc:"What happens to the object"`
 	Kind   string       `json:"kind" enum:"cluster,rule,rules,policy,settings" doc:"rules: their order; settings with a name: a shared topic"`
-	Name   string       `json:"name,omitempty"`
+	Name   string       `json:"name,omitempty" doc:"Name of the object"`
 	Fields []FleetField `json:"fields,omitempty"`
 }
 
 // FleetField is a value that differs.
 type FleetField struct {
-	Name string `json:"name" example:"channel.topic"`
+	Name string `json:"name" example:"channel.topic" doc:"Name of the field"`
 	Old  string `json:"old,omitempty" doc:"As JSON; missing if it was not set"`
 	New  string `json:"new,omitempty" doc:"As JSON; missing if it is no longer set"`
 }
@@ -50,7 +50,7 @@ type FleetField struct {
 type FleetResult struct {
 	Changes  []FleetChange `json:"changes" nullable:"false"`
 	Kept     []string      `json:"kept,omitempty" doc:"Clusters, nodes, rules and shared topics that prune=true would remove"`
-	Warnings []string      `json:"warnings,omitempty"`
+	Warnings []string      `json:"warnings,omitempty" doc:"What deserves attention, for people"`
 	Devices  *RuleForecast `json:"devices,omitempty" doc:"With dry_run, if rules change: their effect on devices"`
 	Index    uint64        `json:"index,omitempty" doc:"Raft index of the last write; missing if nothing was written"`
 	Lagging  []string      `json:"lagging,omitzero" doc:"With wait=all: gateways that have not applied it yet"`

@@ -22,9 +22,9 @@ type HealthProblem struct {
 	Kind     string   `json:"kind" doc:"alarm, gateway, standby, discovery or node"`
 	Alarm    string   `json:"alarm,omitempty" doc:"Name of the alarm"`
 	Gateways []string `json:"gateways,omitempty" doc:"Names of the gateways that have or report the problem"`
-	Cluster  string   `json:"cluster,omitempty"`
-	Node     string   `json:"node,omitempty"`
-	Text     string   `json:"text"`
+	Cluster  string   `json:"cluster,omitempty" doc:"Name of the cluster"`
+	Node     string   `json:"node,omitempty" doc:"Name of the node"`
+	Text     string   `json:"text" doc:"Explanation for people"`
 	Remedy   string   `json:"remedy,omitempty" doc:"What to do next"`
 	CausedBy *int     `json:"caused_by,omitempty" doc:"Index in problems of the cause, which has no cause itself"`
 }

@@ -18,7 +18,7 @@ type InviteRequest struct {
 type Invite struct {
 	ID          string    `json:"id,omitempty" doc:"Names the invite in lists and in the history; it is no secret"`
 	Token       string    `json:"token" doc:"The secret for turnout serve --invite-file; it is shown only once"`
-	ExpiresAt   time.Time `json:"expires_at"`
+	ExpiresAt   time.Time `json:"expires_at" doc:"When it expires"`
 	Gateway     string    `json:"gateway" doc:"Name of the gateway that holds the authority"`
 	PeerAddress string    `json:"peer_address" doc:"Its peer port, which the new gateway must reach"`
 }
@@ -30,12 +30,12 @@ func (c *Client) CreateInvite(ctx context.Context, in InviteRequest) (Invite, er
 
 // InviteStatus describes an invite without its secret.
 type InviteStatus struct {
-	ID        string    `json:"id"`
+	ID        string    `json:"id" doc:"Id of the invite"`
 	State     string    `json:"state" doc:"open, used, expired or revoked"`
 	CreatedBy string    `json:"created_by,omitempty" doc:"Name of the API token"`
 	UsedBy    string    `json:"used_by,omitempty" doc:"Name of the gateway that used it"`
-	Created   time.Time `json:"created_at,omitzero" required:"false"`
-	Expires   time.Time `json:"expires_at"`
+	Created   time.Time `json:"created_at,omitzero" required:"false" doc:"When it was created"`
+	Expires   time.Time `json:"expires_at" doc:"When it expires"`
 }
 
 // InviteList has each invite until a day after it expired.

@@ -20,8 +20,8 @@ type Move struct {
 	State    string       `json:"state" enum:"waiting,running,paused,stopped,cancelled,done,reverting,reverted" doc:"waiting: for its window, its next wave or an application. stopped: it stopped itself, see reason"`
 	Reason   string       `json:"reason,omitempty" doc:"Why it waits or has stopped"`
 	By       string       `json:"by,omitempty" doc:"Name of the token that started it"`
-	Started  time.Time    `json:"started"`
-	Ended    *time.Time   `json:"ended,omitempty"`
+	Started  time.Time    `json:"started" doc:"When it began"`
+	Ended    *time.Time   `json:"ended,omitempty" doc:"When it ended"`
 	Progress MoveProgress `json:"progress"`
 	Version  uint64       `json:"version" doc:"For If-Match; progress does not change it"`
 
@@ -88,7 +88,7 @@ type MovePlan struct {
 	Room      *int           `json:"room,omitempty" doc:"Records that the target can take; absent: no limit"`
 	NodesUp   int            `json:"nodes_up" doc:"Nodes of the target that are up and answer a probe"`
 	LeftOut   map[string]int `json:"left_out,omitempty" doc:"Devices that match but stay, by reason. pinned: an operator pinned them to a node. rule: a routing rule leads them elsewhere. moving: another move has them. unknown: there is no record. elsewhere: not in the cluster of from. at_target: they are there"`
-	Warnings  []string       `json:"warnings,omitempty"`
+	Warnings  []string       `json:"warnings,omitempty" doc:"What deserves attention, for people"`
 	NewRing   bool           `json:"new_ring,omitempty" doc:"The rebalance switches the cluster to the even hash ring, also if no device moves"`
 	Refusal   string         `json:"refusal,omitempty" doc:"Why the move would not start; absent: it would"`
 	Coverage
@@ -110,7 +110,7 @@ type MoveList struct {
 
 // MissingDevice was connected when it moved and has not arrived at its new home.
 type MissingDevice struct {
-	Key  string `json:"key"`
+	Key  string `json:"key" doc:"Device key"`
 	Last string `json:"last,omitempty" doc:"Why it was last refused or failed to connect"`
 }
 

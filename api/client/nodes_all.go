@@ -9,7 +9,7 @@ type ClusterNodeList struct {
 
 // ClusterNode is a node with the name of its cluster.
 type ClusterNode struct {
-	Cluster string `json:"cluster"`
+	Cluster string `json:"cluster" doc:"Name of the cluster"`
 	Node
 }
 

@@ -81,7 +81,7 @@ type Problem struct {
 	// Assessment comes with CodeInUse if a finding blocks the change.
 	Assessment *Assessment `json:"assessment,omitempty" doc:"Why the change was refused; force=true overrides that"`
 	// RequestID also stands in the gateway's audit line.
-	RequestID string `json:"request_id,omitempty"`
+	RequestID string `json:"request_id,omitempty" doc:"As in the header X-Request-Id and the audit log"`
 	// RetryAfter is taken from the header of the same name, 0 without it.
 	RetryAfter time.Duration `json:"-"`
 }
@@ -89,7 +89,7 @@ type Problem struct {
 // FieldError names one wrong part of a request.
 type FieldError struct {
 	Location string `json:"location" doc:"Such as body.channel.kind, path.key, query.limit or header.If-Match"`
-	Message  string `json:"message"`
+	Message  string `json:"message" doc:"Explanation for people"`
 }
 
 // Error implements error in one line: status, what happened, and each wrong field.

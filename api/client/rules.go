@@ -23,7 +23,7 @@ type Rule struct {
 // RuleMatch has the conditions of a rule. Texts are compared as they are; * stands for any text, and /.../ is a regular expression (RE2) for a part of the value.
 type RuleMatch struct {
 	ClientID      string `json:"client_id,omitempty" yaml:"client_id" doc:"Client identifier"`
-	Username      string `json:"username,omitempty" yaml:"username"`
+	Username      string `json:"username,omitempty" yaml:"username" doc:"MQTT user name"`
 	Key           string `json:"key,omitempty" yaml:"key" doc:"Device key"`
 	CertificateCN string `json:"certificate_cn,omitempty" yaml:"certificate_cn" doc:"Common name of the client certificate"`
 	ServerName    string `json:"server_name,omitempty" yaml:"server_name" doc:"Server name that the device asks for in its TLS handshake (SNI), in lower case"`
@@ -40,7 +40,7 @@ type RuleList struct {
 
 // HiddenRule can never apply.
 type HiddenRule struct {
-	Name string `json:"name"`
+	Name string `json:"name" doc:"Name of the rule"`
 	By   string `json:"by" doc:"The earlier rule that matches every device that this one matches"`
 }
 
@@ -54,9 +54,9 @@ type RulesResult struct {
 type RuleChanges struct {
 	Assessment *Assessment `json:"assessment,omitempty" doc:"What the rules would do to devices and applications"`
 
-	Added     []string     `json:"added" nullable:"false"`
-	Changed   []string     `json:"changed" nullable:"false"`
-	Removed   []string     `json:"removed" nullable:"false"`
+	Added     []string     `json:"added" nullable:"false" doc:"Names of new rules"`
+	Changed   []string     `json:"changed" nullable:"false" doc:"Names of changed rules"`
+	Removed   []string     `json:"removed" nullable:"false" doc:"Names of removed rules"`
 	Reordered bool         `json:"reordered" doc:"Rules that stay are in another order"`
 	Hidden    []HiddenRule `json:"hidden,omitempty" doc:"Rules that could never apply"`
 	Warnings  []string     `json:"warnings,omitempty" doc:"Conditions that hardly mean what they say"`

@@ -10,7 +10,7 @@ import (
 // SeriesList is the recent history of key figures. All series have a value for each step.
 type SeriesList struct {
 	Start       time.Time `json:"start" doc:"Beginning of the first step"`
-	StepSeconds int       `json:"step_seconds"`
+	StepSeconds int       `json:"step_seconds" doc:"Time between two values"`
 	Items       []Series  `json:"items" nullable:"false"`
 	Coverage
 }
@@ -19,10 +19,10 @@ type SeriesList struct {
 type Series struct {
 	Name        string     `json:"name" doc:"sessions, connects, connack_time, messages, bytes, cpu, memory or lag"`
 	Label       string     `json:"label,omitzero" doc:"Which part: of sessions the cluster, empty for all clusters that have no series of their own; of connects the result; of connack_time median or p99; of messages and bytes from_device or to_device"`
-	Unit        string     `json:"unit" enum:"sessions,connects,seconds,messages,bytes,cores,entries"`
+	Unit        string     `json:"unit" enum:"sessions,connects,seconds,messages,bytes,cores,entries" doc:"Unit of the values"`
 	Total       bool       `json:"total" doc:"The values are totals of each step, such as connects. Otherwise they are its state, such as sessions"`
 	Gateway     string     `json:"gateway,omitzero" doc:"Id of the gateway, with by=gateway"`
-	GatewayName string     `json:"gateway_name,omitzero"`
+	GatewayName string     `json:"gateway_name,omitzero" doc:"Name of the gateway"`
 	Values      []*float64 `json:"values" nullable:"false" doc:"One value for each step, null if there is none"`
 }
 

@@ -14,7 +14,7 @@ type Session struct {
 	Cluster     string    `json:"cluster" doc:"Name of the broker cluster, empty when it is gone"`
 	Node        *NodeRef  `json:"node,omitempty"`
 	Gateway     string    `json:"gateway" doc:"Id of the gateway"`
-	GatewayName string    `json:"gateway_name,omitempty"`
+	GatewayName string    `json:"gateway_name,omitempty" doc:"Name of the gateway"`
 	Listener    string    `json:"listener" doc:"Name of the listener that the device came through"`
 	Remote      string    `json:"remote" doc:"Address of the device"`
 	Since       time.Time `json:"since" doc:"When the device connected, by the gateway's clock"`
@@ -31,7 +31,7 @@ type Session struct {
 type SessionDetails struct {
 	KeepAlive          uint16 `json:"keep_alive" doc:"Seconds, 0 for none; the broker's value if it has set one"`
 	MessagesFromDevice uint64 `json:"messages_from_device" doc:"PUBLISH packets since the device connected"`
-	MessagesToDevice   uint64 `json:"messages_to_device"`
+	MessagesToDevice   uint64 `json:"messages_to_device" doc:"PUBLISH packets to the device since it connected"`
 }
 
 // Subscriptions are those that gateways have noted. They note only those of persistent sessions with a record.
@@ -42,8 +42,8 @@ type Subscriptions struct {
 
 // Subscription is a topic filter that a broker has granted.
 type Subscription struct {
-	Filter string `json:"filter"`
-	QoS    uint8  `json:"qos"`
+	Filter string `json:"filter" doc:"Topic filter"`
+	QoS    uint8  `json:"qos" doc:"Maximum QoS"`
 }
 
 // Coverage tells whether an answer is about all gateways.
@@ -70,15 +70,15 @@ type SessionCounts struct {
 
 // GatewaySessions is how many devices are connected through a gateway.
 type GatewaySessions struct {
-	ID       string `json:"id"`
-	Sessions int    `json:"sessions"`
+	ID       string `json:"id" doc:"Id of the gateway"`
+	Sessions int    `json:"sessions" doc:"Number of connections"`
 }
 
 // NodeSessions is how many devices are connected to a node through all gateways.
 type NodeSessions struct {
-	Cluster  string `json:"cluster"`
+	Cluster  string `json:"cluster" doc:"Name of the cluster"`
 	Node     string `json:"node" doc:"Empty for nodes that are no longer in the cluster"`
-	Sessions int    `json:"sessions"`
+	Sessions int    `json:"sessions" doc:"Number of connections"`
 }
 
 // SessionQuery chooses sessions. The zero value chooses all.
@@ -116,7 +116,7 @@ type Duplicate struct {
 // Duplicates is the answer to a search for duplicates.
 type Duplicates struct {
 	Pairs  []Duplicate `json:"pairs" nullable:"false"`
-	DryRun bool        `json:"dry_run"`
+	DryRun bool        `json:"dry_run" doc:"The request was only a dry run"`
 	Closed int         `json:"closed" doc:"Older connections that were ended, or are about to be"`
 	More   bool        `json:"more" doc:"There may be more pairs than were asked for: repeat"`
 	Coverage

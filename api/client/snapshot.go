@@ -17,7 +17,7 @@ type Backup struct {
 	Name      string    `json:"name,omitempty" doc:"Its name"`
 	Release   string    `json:"release,omitempty" doc:"Version of its binary"`
 	Index     uint64    `json:"index" doc:"Raft index that the tables were at, at least"`
-	Term      uint64    `json:"term"`
+	Term      uint64    `json:"term" doc:"Raft term"`
 	Time      time.Time `json:"time" doc:"By the gateway's clock"`
 	// LeaderContactSeconds is how stale the tables may have been.
 	LeaderContactSeconds float64 `json:"leader_contact_seconds" doc:"Time since the gateway had heard the leader; 0 on the leader, negative for never"`
@@ -29,8 +29,8 @@ type RestoreResult struct {
 	Backup   Backup `json:"backup"`
 	Index    uint64 `json:"index" doc:"Raft index that the restored tables begin at"`
 	Checksum string `json:"checksum" doc:"Of the restored tables, 16 hexadecimal digits"`
-	Devices  int    `json:"devices"`
-	Clusters int    `json:"clusters"`
+	Devices  int    `json:"devices" doc:"Number of devices"`
+	Clusters int    `json:"clusters" doc:"Number of clusters"`
 
 	Assessment *Assessment `json:"assessment,omitempty" doc:"What the restore does to devices and applications"`
 	Accept     Accepted    `json:"accept,omitempty" doc:"Of a dry run: pass it as accept, so that a new finding refuses the restore"`

@@ -39,14 +39,14 @@ const (
 type TraceLine struct {
 	Time      time.Time    `json:"time" doc:"By the clock of the gateway that saw it"`
 	Kind      string       `json:"kind" doc:"started, packet, note, gap, dropped or end"`
-	Text      string       `json:"text,omitempty"`
+	Text      string       `json:"text,omitempty" doc:"Explanation for people"`
 	Count     uint64       `json:"count,omitempty" doc:"Number of dropped lines"`
 	Gateway   string       `json:"gateway,omitempty" doc:"Name of the gateway"`
 	Remote    string       `json:"remote,omitempty" doc:"Address and port of the client"`
-	Cluster   string       `json:"cluster,omitempty"`
+	Cluster   string       `json:"cluster,omitempty" doc:"Name of the cluster"`
 	Protocol  string       `json:"protocol,omitempty" doc:"MQTT version"`
 	Direction string       `json:"direction,omitempty" doc:"in: from the client; out: to the client"`
-	Type      string       `json:"type,omitempty" example:"PUBLISH"`
+	Type      string       `json:"type,omitempty" example:"PUBLISH" doc:"Type of the packet"`
 	Size      int          `json:"size,omitempty" doc:"Bytes of the original packet"`
 	Fields    []TraceField `json:"fields,omitempty" doc:"In the order of the packet; names can repeat"`
 	Payload   []byte       `json:"payload,omitempty" doc:"The first 4 KiB of a message or will, if payloads were asked for"`
@@ -55,8 +55,8 @@ type TraceLine struct {
 
 // TraceField is one value of a packet, such as its topic.
 type TraceField struct {
-	Name  string `json:"name"`
-	Value string `json:"value"`
+	Name  string `json:"name" doc:"Name of the field"`
+	Value string `json:"value" doc:"Value of the field"`
 }
 
 // TraceOptions are the settings of a trace.

@@ -4,13 +4,13 @@ import "time"
 
 // Device is the record of one device.
 type Device struct {
-	Key       string   `json:"key"`
+	Key       string   `json:"key" doc:"Device key"`
 	Cluster   string   `json:"cluster" doc:"Empty when no cluster is decided"`
 	Origin    string   `json:"origin" doc:"Who decided the cluster: assigned (operator), placed (policy) or none"`
 	Pin       *NodeRef `json:"pin,omitempty" doc:"The operator's node"`
 	PinStrict bool     `json:"pin_strict" doc:"Refuse the device rather than fall back from its pin"`
 	Binding   *NodeRef `json:"binding,omitempty" doc:"The node that accepted the device and that it returns to"`
-	Blocked   bool     `json:"blocked"`
+	Blocked   bool     `json:"blocked" doc:"The gateways refuse the device"`
 	Version   uint64   `json:"version" doc:"For If-Match"`
 	// SeenDaysAgo counts replicated days, of which none is shorter than 24 hours.
 	SeenDaysAgo *uint32 `json:"seen_days_ago,omitempty" doc:"Days since a connection last confirmed the binding; missing without a binding"`
@@ -29,7 +29,7 @@ type SharedKey struct {
 
 // TenantHome is where the device of another tenant is recorded.
 type TenantHome struct {
-	Cluster string   `json:"cluster"`
+	Cluster string   `json:"cluster" doc:"Name of the cluster"`
 	Binding *NodeRef `json:"binding,omitempty"`
 	Rule    string   `json:"rule,omitempty" doc:"The routing rule that matched it, if that still exists"`
 }
@@ -45,7 +45,7 @@ type CloseOrder struct {
 // page; a page may be short, even empty, and still have a next.
 type DevicePage struct {
 	Items      []Device `json:"items" nullable:"false"`
-	NextCursor string   `json:"next_cursor,omitempty"`
+	NextCursor string   `json:"next_cursor,omitempty" doc:"Cursor of the next page, if there is one"`
 	Total      *int     `json:"total,omitempty" doc:"With order or connected: the devices of all pages. A key that is connected through several gateways may count once for each"`
 	Missing    []string `json:"missing,omitempty" doc:"With connected: ids of gateways that did not answer or run an older release; their devices are left out"`
 }
@@ -55,7 +55,7 @@ type DevicePut struct {
 	Cluster   string `json:"cluster,omitempty" doc:"Name of a cluster; left out: no assignment, and a recorded placement goes too"`
 	Pin       string `json:"pin,omitempty" doc:"Name of a node of that cluster"`
 	PinStrict bool   `json:"pin_strict,omitempty" doc:"Refuse the device rather than fall back from its pin"`
-	Blocked   bool   `json:"blocked,omitempty"`
+	Blocked   bool   `json:"blocked,omitempty" doc:"The gateways refuse the device"`
 
 	Close *CloseOrder `json:"close,omitempty" doc:"For connections that this change puts in the wrong place; left out: next_connect"`
 }
@@ -64,8 +64,8 @@ type DevicePut struct {
 type DevicePatch struct {
 	Cluster   *string `json:"cluster,omitempty" doc:"Name of a cluster; empty takes assignment or placement away"`
 	Pin       *string `json:"pin,omitempty" doc:"Name of a node; empty takes the pin away"`
-	PinStrict *bool   `json:"pin_strict,omitempty"`
-	Blocked   *bool   `json:"blocked,omitempty"`
+	PinStrict *bool   `json:"pin_strict,omitempty" doc:"Refuse the device if its pinned node cannot serve it"`
+	Blocked   *bool   `json:"blocked,omitempty" doc:"The gateways refuse the device"`
 
 	BlockSeconds uint32 `json:"block_seconds,omitempty" maximum:"31536000" doc:"With blocked true: the block ends after so many seconds; 0 or left out: never"`
 
@@ -89,7 +89,7 @@ type ListProblem struct {
 	Line    int    `json:"line" doc:"Line of the list, from 1"`
 	Column  string `json:"column,omitempty" doc:"Name of the column, or its number if the name is not known"`
 	Value   string `json:"value,omitempty" doc:"The value, cut if it is long"`
-	Message string `json:"message"`
+	Message string `json:"message" doc:"Explanation for people"`
 }
 
 // ImportResult says how far an import came. Lines are counted from 1, empty ones too.
@@ -120,7 +120,7 @@ type ImportEffect struct {
 	New       int `json:"new" doc:"Devices without a record"`
 	Moved     int `json:"moved" doc:"Devices that would belong to another cluster"`
 	Changed   int `json:"changed" doc:"Devices with another change, such as a pin or a block"`
-	Unchanged int `json:"unchanged"`
+	Unchanged int `json:"unchanged" doc:"Devices whose record stays as it is"`
 	Removed   int `json:"removed,omitempty" doc:"Records that a removal would delete"`
 }
 
@@ -150,11 +150,11 @@ type Command struct {
 
 // CommandResult says truthfully what happened to a command.
 type CommandResult struct {
-	ID      string `json:"id"`
+	ID      string `json:"id" doc:"Id of the command"`
 	Outcome string `json:"outcome" doc:"dispatched, no_subscriber, accepted, offline, retained, rejected or unknown"`
-	Detail  string `json:"detail,omitempty"`
-	Cluster string `json:"cluster"`
-	Node    string `json:"node,omitempty"`
+	Detail  string `json:"detail,omitempty" doc:"Explanation for people"`
+	Cluster string `json:"cluster" doc:"Name of the cluster"`
+	Node    string `json:"node,omitempty" doc:"Name of the node"`
 	Topic   string `json:"topic,omitempty" doc:"The whole topic of a command with a subtopic; left out for a repeat"`
 
 	Repeated bool          `json:"repeated,omitempty" doc:"Nothing was sent: this is the result of an earlier try with the ID"`
@@ -171,27 +171,27 @@ const (
 
 // StoredSession is what became of the session that a cluster kept for a device.
 type StoredSession struct {
-	Cluster  string `json:"cluster"`
-	ClientID string `json:"client_id"`
+	Cluster  string `json:"cluster" doc:"Name of the cluster"`
+	ClientID string `json:"client_id" doc:"MQTT client identifier"`
 	Outcome  string `json:"outcome" doc:"deleted, none (the cluster has no session of the device) or failed"`
 	Detail   string `json:"detail,omitempty" doc:"Why it failed"`
 }
 
 // Gateway is one row of the roster, joined with what the asked gateway sees of it now.
 type Gateway struct {
-	ID          string `json:"id"`
-	Name        string `json:"name"`
-	Zone        string `json:"zone,omitempty"`
-	PeerAddress string `json:"peer_address"`
-	APIAddress  string `json:"api_address,omitempty"`
-	Release     string `json:"release,omitempty"`
+	ID          string `json:"id" doc:"Id of the gateway"`
+	Name        string `json:"name" doc:"Name of the gateway"`
+	Zone        string `json:"zone,omitempty" doc:"Zone from its configuration"`
+	PeerAddress string `json:"peer_address" doc:"Address of its peer port"`
+	APIAddress  string `json:"api_address,omitempty" doc:"Address of its admin API"`
+	Release     string `json:"release,omitempty" doc:"Release that the gateway runs"`
 	Role        string `json:"role" doc:"voter, nonvoter, or none when it is not a Raft member"`
-	Leader      bool   `json:"leader"`
+	Leader      bool   `json:"leader" doc:"It is the leader"`
 	Liveness    string `json:"liveness" doc:"alive, suspect, failed, left or unknown, as gossip has it"`
 	Draining    bool   `json:"draining,omitempty" doc:"It closes its sessions and is about to stop"`
 	Self        bool   `json:"self" doc:"The gateway that answered"`
 	Warning     string `json:"warning,omitempty" doc:"Set for the voters of a zone whose loss would cost the quorum"`
-	Version     uint64 `json:"version"`
+	Version     uint64 `json:"version" doc:"Version of the record"`
 }
 
 // GatewayList is the roster, sorted by id.
@@ -202,28 +202,28 @@ type GatewayList struct {
 // RaftStatus is the consensus as the asked gateway sees it.
 type RaftStatus struct {
 	State              string  `json:"state" doc:"leader, follower, candidate or shutdown"`
-	Term               uint64  `json:"term"`
-	CommitIndex        uint64  `json:"commit_index"`
-	AppliedIndex       uint64  `json:"applied_index"`
+	Term               uint64  `json:"term" doc:"Raft term"`
+	CommitIndex        uint64  `json:"commit_index" doc:"Last Raft index known to be committed"`
+	AppliedIndex       uint64  `json:"applied_index" doc:"Raft index that the tables have reached"`
 	LastContactSeconds float64 `json:"last_contact_seconds" doc:"Since the leader was last heard; 0 on the leader, negative for never"`
-	Voters             int     `json:"voters"`
-	Nonvoters          int     `json:"nonvoters"`
+	Voters             int     `json:"voters" doc:"Gateways that vote"`
+	Nonvoters          int     `json:"nonvoters" doc:"Gateways that do not vote"`
 }
 
 // Status is what one gateway says of itself and its tables. Index and Checksum belong together: gateways at the same index have the same sum.
 type Status struct {
-	ID       string     `json:"id"`
-	Name     string     `json:"name"`
+	ID       string     `json:"id" doc:"Id of the gateway"`
+	Name     string     `json:"name" doc:"Name of the gateway"`
 	Leader   string     `json:"leader" doc:"Id of the leader, empty when there is none"`
 	State    string     `json:"state" doc:"Raft state of this gateway"`
-	Index    uint64     `json:"index"`
+	Index    uint64     `json:"index" doc:"Raft index that the tables have reached"`
 	Checksum string     `json:"checksum" doc:"16 hexadecimal digits"`
-	Devices  int        `json:"devices"`
-	Clusters int        `json:"clusters"`
+	Devices  int        `json:"devices" doc:"Number of devices"`
+	Clusters int        `json:"clusters" doc:"Number of clusters"`
 	Halted   string     `json:"halted,omitempty" doc:"Why the tables stopped following the log"`
 	Alarms   []Alarm    `json:"alarms,omitempty" doc:"Conditions of this gateway that somebody should look at" nullable:"false"`
 	Raft     RaftStatus `json:"raft"`
-	Release  string     `json:"release"`
+	Release  string     `json:"release" doc:"Release that the gateway runs"`
 
 	NotReady    []string `json:"not_ready,omitempty" nullable:"false" doc:"Why the gateway should get no devices; missing when it should, as /readyz says"`
 	Provisional bool     `json:"provisional,omitempty" doc:"The tables come from the disk of this gateway: no leader has confirmed since the start that nothing is missing"`
@@ -239,21 +239,21 @@ type Status struct {
 
 // DiskUse is the room on a file system.
 type DiskUse struct {
-	FreeBytes int64 `json:"free_bytes"`
-	SizeBytes int64 `json:"size_bytes"`
+	FreeBytes int64 `json:"free_bytes" doc:"Free space on the file system"`
+	SizeBytes int64 `json:"size_bytes" doc:"Size of the file system"`
 }
 
 // Alarm is a condition of a gateway that somebody should look at.
 type Alarm struct {
 	Name   string `json:"name" doc:"A fixed word, also the label of the metric turnout_alarm"`
-	Text   string `json:"text"`
+	Text   string `json:"text" doc:"Explanation for people"`
 	Remedy string `json:"remedy,omitempty" doc:"What to do next, in one sentence; missing from gateways of older releases"`
 }
 
 // GatewayAlarm is an alarm of one of the gateways.
 type GatewayAlarm struct {
 	Gateway     string `json:"gateway" doc:"Id of the gateway"`
-	GatewayName string `json:"gateway_name,omitempty"`
+	GatewayName string `json:"gateway_name,omitempty" doc:"Name of the gateway"`
 	Alarm
 }
 
@@ -274,13 +274,13 @@ type Token struct {
 // TokenLimits lists for each role the clusters in which the caller has at least that role.
 type TokenLimits struct {
 	FleetRole string   `json:"fleet_role,omitempty" enum:"read,operate" doc:"A lower role that holds without a limit; it has no list"`
-	Read      []string `json:"read,omitempty"`
-	Operate   []string `json:"operate,omitempty"`
-	Admin     []string `json:"admin,omitempty"`
+	Read      []string `json:"read,omitempty" doc:"Clusters in which the caller has at least this role"`
+	Operate   []string `json:"operate,omitempty" doc:"Clusters in which the caller has at least this role"`
+	Admin     []string `json:"admin,omitempty" doc:"Clusters in which the caller has at least this role"`
 }
 
 // Readiness is the answer of /readyz.
 type Readiness struct {
-	Ready   bool     `json:"ready"`
+	Ready   bool     `json:"ready" doc:"The gateway should get devices"`
 	Reasons []string `json:"reasons" nullable:"false" doc:"Why the gateway is not ready"`
 }

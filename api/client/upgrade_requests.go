@@ -13,7 +13,7 @@ import (
 
 // UpgradeResult answers a request for an upgrade.
 type UpgradeResult struct {
-	Gateway string      `json:"gateway"`
+	Gateway string      `json:"gateway" doc:"The gateway that the request was about"`
 	Upgrade Upgrade     `json:"upgrade,omitzero" required:"false" doc:"The attempt that has started; absent in a dry run"`
 	Plan    UpgradePlan `json:"plan,omitzero" required:"false" doc:"Only in a dry run"`
 	Warning string      `json:"warning,omitempty" doc:"Present if the upgrade suspends the quorum"`
@@ -37,7 +37,7 @@ func (c *Client) postUpgrade(ctx context.Context, gateway string, query url.Valu
 
 // UpgradeStatus is what a gateway remembers of upgrades.
 type UpgradeStatus struct {
-	Gateway string  `json:"gateway"`
+	Gateway string  `json:"gateway" doc:"The gateway that the request was about"`
 	Upgrade Upgrade `json:"upgrade,omitzero" required:"false" doc:"The latest attempt; absent after a restart"`
 }
 

@@ -109,6 +109,7 @@ The exit code is 0 for success, 1 for a refusal or a failure, and 2 for wrong us
 		a.clusterCommand(), a.deviceCommand(), a.refusalCommand(), a.eventsCommand(), a.policyCommand(), a.ruleCommand(), a.moveCommand(), a.settingsCommand(), a.gatewayCommand(), a.sessionCommand(), a.snapshotCommand(), a.changeCommand(),
 		a.applicationCommand(), a.topicCommand(), a.topCommand(), a.statusCommand(), a.healthCommand(), a.alarmCommand(),
 	)
+	root.AddCommand(helpTopics()...)
 	return root
 }
 

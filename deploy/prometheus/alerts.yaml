@@ -14,7 +14,7 @@ groups:
           action: |-
             The process is down or its admin port is unreachable. Its devices reconnect through the others. Read its
             log, and run `turnout gateway list` on another gateway. If it will not return, [replace
-            it](docs/tasks/gateways.md).
+            it](docs/tasks/gateways.md#replace-a-gateway).
           runbook: docs/alerts.md#turnoutgatewaydown
       - alert: TurnoutGatewayRestarts
         expr: changes(process_start_time_seconds{job=~"turnout(/.+)?"}[1h]) > 3
@@ -47,7 +47,7 @@ groups:
           description: "It no longer receives updates and routes by its old tables."
           action: |-
             A removed or replaced gateway still runs, with stale tables. Drain it. It can [join as a new
-            gateway](docs/tasks/gateways.md).
+            gateway](docs/tasks/gateways.md#replace-a-gateway).
           runbook: docs/alerts.md#turnoutgatewayremoved
       - alert: TurnoutGatewayDetached
         expr: turnout_alarm{alarm="detached"} == 1
@@ -57,7 +57,7 @@ groups:
           description: "It may refuse all devices. GET /v1/status names the way out."
           action: |-
             The gateway is a clone, or may have founded a second installation. `turnout status` on it names the [way
-            out](docs/tasks/gateways.md).
+            out](docs/tasks/gateways.md#detached-gateways).
           runbook: docs/alerts.md#turnoutgatewaydetached
       - alert: TurnoutGossipSplit
         expr: sum without (state) (turnout_gossip_members{state="alive"}) < turnout_roster_gateways
@@ -106,7 +106,7 @@ groups:
           summary: "Gateway {{ $labels.instance }} is running out of file descriptors"
           description: "{{ $value | humanizePercentage }} are in use; each connection takes two."
           action: |-
-            The gateway will soon refuse new devices. Raise its [limit of open files](docs/reference/sizing.md), lower
+            The gateway will soon refuse new devices. Raise its [limit of open files](docs/reference/sizing.md#how-large), lower
             `max_sessions`, or add a gateway.
           runbook: docs/alerts.md#turnoutfiledescriptors
       - alert: TurnoutPanics
@@ -157,7 +157,7 @@ groups:
           action: |-
             Writes fail; devices are still served. `turnout status` lists the voters. If most of them run, check their
             disks, certificates and port 7400 (`part=raft` in the log). If most are lost for good,
-            [recover](docs/tasks/backup.md).
+            [recover](docs/tasks/backup.md#when-most-voters-are-lost).
           runbook: docs/alerts.md#turnoutnoleader
       - alert: TurnoutGatewayWithoutLeader
         expr: turnout_raft_leaderless_seconds > 60 and on (job, instance) turnout_alarm{alarm="no_leader"} == 1
@@ -281,7 +281,7 @@ groups:
             1. Run `turnout snapshot save` on a gateway that agrees with the others.
             2. Drain the gateway that the alarm names, or the leader if it names several.
             3. Copy its `data_dir` for a bug report, and test its memory.
-            4. Let it [join as a new gateway](docs/tasks/gateways.md).
+            4. Let it [join as a new gateway](docs/tasks/gateways.md#replace-a-gateway).
           runbook: docs/alerts.md#turnouttablesdiffer
       - alert: TurnoutTablesNotCompared
         expr: >-
@@ -318,7 +318,7 @@ groups:
           description: "One of its threads has been busy {{ $value | humanizePercentage }} of the time for 5 minutes. More writes will wait longer."
           action: |-
             Writes queue at the leader. `turnout_raft_proposals_total` by instance shows their source, usually an import
-            or new devices. [Limit new devices](docs/tasks/limits.md), or give the voters faster disks and CPUs.
+            or new devices. [Limit new devices](docs/tasks/limits.md#limit-new-devices), or give the voters faster disks and CPUs.
           runbook: docs/alerts.md#turnoutraftsaturated
       - alert: TurnoutWritesWithoutLeader
         expr: increase(turnout_raft_proposals_total{result="no_leader"}[5m]) > 5
@@ -435,7 +435,7 @@ groups:
           summary: "A gateway gets the same snapshot again and again and does not catch up"
           description: "GET /v1/status of {{ $labels.instance }} names it. It will not recover by itself."
           action: |-
-            A gateway never catches up. Let it [join as a new gateway](docs/tasks/gateways.md).
+            A gateway never catches up. Let it [join as a new gateway](docs/tasks/gateways.md#replace-a-gateway).
           runbook: docs/alerts.md#turnoutsnapshotloop
       - alert: TurnoutReplicationStuck
         expr: turnout_alarm{alarm="replication_stuck"} == 1
@@ -445,7 +445,7 @@ groups:
           description: "GET /v1/status of the leader names it. Its tables become outdated, and it may be a voter that the quorum needs."
           action: |-
             A follower has applied no pending entry for twenty election timeouts. Check its disk and alarms, then
-            restart the leader. As a last resort, let the follower [join as a new gateway](docs/tasks/gateways.md).
+            restart the leader. As a last resort, let the follower [join as a new gateway](docs/tasks/gateways.md#replace-a-gateway).
           runbook: docs/alerts.md#turnoutreplicationstuck
       - alert: TurnoutRestoreOutlastsLog
         expr: >-
@@ -469,7 +469,7 @@ groups:
           summary: "The last backup is {{ $value | humanizeDuration }} old"
           description: "The limit of 26 hours fits daily backups. Set it a little above your backup.every."
           action: |-
-            The last [scheduled backup](docs/tasks/backup.md) is old. Run `turnout snapshot save FILE`, then look for
+            The last [scheduled backup](docs/tasks/backup.md#scheduled-backups) is old. Run `turnout snapshot save FILE`, then look for
             `backup` in the leader's log. Without a schedule, this alert never fires.
           runbook: docs/alerts.md#turnoutbackupold
       - alert: TurnoutBackupFails
@@ -489,7 +489,7 @@ groups:
           description: "It is unknown whether the gateways have the restored tables or the previous ones."
           action: |-
             A restore may not have taken effect. Compare index, checksum and device count in `turnout status` on all
-            gateways. If they have the old tables, [restore again](docs/tasks/backup.md).
+            gateways. If they have the old tables, [restore again](docs/tasks/backup.md#restore).
           runbook: docs/alerts.md#turnoutrestoreunconfirmed
 
   - name: turnout-security
@@ -502,8 +502,8 @@ groups:
           summary: "The peer certificate of {{ $labels.instance }} expires soon, has expired, or is not valid yet"
           description: "Without a valid certificate the gateway is alone after a restart. GET /v1/status has the date."
           action: |-
-            Once its peer certificate expires, a restarted gateway is isolated. [Renew it](docs/tasks/security.md), or
-            check the [automatic renewal](docs/tasks/security.md). If only one gateway complains, check its clock.
+            Once its peer certificate expires, a restarted gateway is isolated. [Renew it](docs/tasks/security.md#renewal), or
+            check the [automatic renewal](docs/tasks/security.md#renewal). If only one gateway complains, check its clock.
           runbook: docs/alerts.md#turnoutcertificateends
       - alert: TurnoutCertificateNotRead
         expr: turnout_alarm{alarm="certificate_reload"} == 1
@@ -601,7 +601,7 @@ groups:
           summary: "Gateway {{ $labels.instance }} receives gossip encrypted with an unknown key"
           description: "A gateway has other keys, during a rotation or by mistake, or a stranger sends to the port."
           action: |-
-            This is normal during a [key rotation](docs/tasks/security.md). Otherwise compare `gossip_keys_file` on all
+            This is normal during a [key rotation](docs/tasks/security.md#gossip-keys). Otherwise compare `gossip_keys_file` on all
             gateways, and look for other senders to the gossip port.
           runbook: docs/alerts.md#turnoutgossipkey
       - alert: TurnoutGossipConflict
@@ -683,7 +683,7 @@ groups:
           summary: "{{ $labels.instance }} refuses clients that exceed its memory budget"
           description: "Connected devices are not affected. GET /v1/status names the pool."
           action: |-
-            The pool of the [memory budget](docs/reference/sizing.md) that the alarm names was full. Look for the reason
+            The pool of the [memory budget](docs/reference/sizing.md#memory-budget) that the alarm names was full. Look for the reason
             `memory` among the [refusals](docs/reference/refusals.md). If those clients are legitimate, give the gateway
             more memory.
           runbook: docs/alerts.md#turnoutmemorybudget
@@ -695,7 +695,7 @@ groups:
           summary: "{{ $labels.instance }} is short of source ports for connections to its brokers"
           description: "With none left, devices get another node or \"server unavailable\". GET /v1/status names the node."
           action: |-
-            The gateway is running out of [source ports](docs/reference/sizing.md) for the node that the alarm names;
+            The gateway is running out of [source ports](docs/reference/sizing.md#source-ports) for the node that the alarm names;
             devices will fall back to others. `ss -tn state time-wait dst NODE` lists the ports that ended connections
             still hold.
           runbook: docs/alerts.md#turnoutsourceports
@@ -740,7 +740,7 @@ groups:
           summary: "New devices are not recorded: {{ $labels.result }}"
           description: "{{ $value }} in 15 minutes. They are connected all the same. A cluster has reached a limit for new devices, or somebody invents devices."
           action: |-
-            New devices are served but not recorded. If they are yours, raise the [limits](docs/tasks/limits.md).
+            New devices are served but not recorded. If they are yours, raise the [limits](docs/tasks/limits.md#limit-new-devices).
             Otherwise a client with valid credentials invents names: find and block it at the broker.
           runbook: docs/alerts.md#turnoutnewdevicesheldback
       - alert: TurnoutRingsOutdated
@@ -814,7 +814,7 @@ groups:
           summary: "Gateway {{ $labels.instance }} has switched a standby without a quorum"
           description: "A site is lost or cut off. Gateways that this one does not reach may use the other cluster."
           action: |-
-            A gateway without a leader has [switched a standby by itself](docs/tasks/failover.md). Bring back most
+            A gateway without a leader has [switched a standby by itself](docs/tasks/failover.md#survive-the-loss-of-a-site). Bring back most
             voters, or the network to them.
           runbook: docs/alerts.md#turnoutstandbywithoutquorum
       - alert: TurnoutSubscriptionSets
@@ -847,7 +847,7 @@ groups:
           description: "turnout gateway rebalance --status has the cause."
           action: |-
             `turnout gateway rebalance --status` says why the rebalance stopped. [Remove the
-            cause](docs/tasks/balancing.md), and start another.
+            cause](docs/tasks/balancing.md#if-it-fails), and start another.
           runbook: docs/alerts.md#turnoutrebalance
       - alert: TurnoutNoNodeUp
         expr: >-

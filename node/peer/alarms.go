@@ -38,7 +38,7 @@ const (
 	// do. A gateway with a wrong clock keeps its connections and its role; if they break, it is cut off and serves
 	// devices from its tables until its clock is right.
 	alarmClock = "clock_skew"
-	// The peer certificate of this gateway or its CA expires soon, and needs [renewal](docs/tasks/security.md).
+	// The peer certificate of this gateway or its CA expires soon, and needs [renewal](docs/tasks/security.md#renewal).
 	//
 	// It is also on before a certificate becomes valid. Connections between gateways survive the expiry, but new ones
 	// are refused, so a restarted gateway is isolated. It still serves devices from its tables.
@@ -50,7 +50,7 @@ const (
 	// The gateway that was there first stays a member as long as it answers. Stop the other one and move its data
 	// directory aside; it then joins as a new gateway.
 	alarmConflict = "gossip_conflict"
-	// The gateway is a clone, or may have founded a second installation: [detached gateways](docs/tasks/gateways.md).
+	// The gateway is a clone, or may have founded a second installation: [detached gateways](docs/tasks/gateways.md#detached-gateways).
 	//
 	// There are three signs: members of another installation dial this gateway within ten minutes of its founding;
 	// `backup.dir` holds backups, or `data_dir` holds files of an earlier installation; or the leader says that another
@@ -68,11 +68,11 @@ const (
 	alarmLeader = "no_leader"
 	// A voter is gone and no gateway can replace it.
 	alarmVoter = "voter_lost"
-	// A [scheduled backup](docs/tasks/backup.md) failed.
+	// A [scheduled backup](docs/tasks/backup.md#scheduled-backups) failed.
 	//
 	// The leader retries after 5 minutes, or at the next regular time if only the deletion of old backups failed.
 	alarmBackup = "backup_failed"
-	// A [restore](docs/tasks/backup.md) has begun, and it is not known whether the gateways took it.
+	// A [restore](docs/tasks/backup.md#restore) has begun, and it is not known whether the gateways took it.
 	alarmRestore = "restore_unconfirmed"
 )
 
@@ -85,7 +85,7 @@ const (
 	AlarmFiles = "file_reload"
 	// A certificate or CA of a listener, the admin API or a cluster expires within 14 days.
 	AlarmCertificates = "tls_certificate_expiry"
-	// A revocation list for [device certificates](docs/tasks/device-tls.md) is overdue.
+	// A revocation list for [device certificates](docs/tasks/device-tls.md#device-certificates) is overdue.
 	AlarmRevocations = "revocation_list"
 	// A configuration key that protects access or locates data is null, blank, `[]` or `{}`, or `--config` or
 	// `TURNOUT_CONFIG` is empty. `turnout config check` warns of it, and the gateway logs it and starts. A saved output

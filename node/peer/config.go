@@ -58,7 +58,7 @@ type Config struct {
 	// Gossip addresses of other gateways; may include its own.
 	Join []string `yaml:"join"`
 	// How many empty gateways found the installation together: 1, 3 or 5. Later it only sets the number of voters: 5
-	// allows five, otherwise there are [up to three](docs/tasks/gateways.md). Use the same value on all gateways.
+	// allows five, otherwise there are [up to three](docs/tasks/gateways.md#voters). Use the same value on all gateways.
 	//
 	// With `1` and a `join` list, an empty gateway founds nothing while an address of the list does not answer, because
 	// that address may belong to an existing installation. `/readyz` names it.
@@ -74,7 +74,7 @@ type Config struct {
 	// `gateway.key`, `ca.crt` and `gossip.keys`. An invited one also has `join`, the gossip address from its invite,
 	// and `invite.sha256`. The first has the CA's `ca.key` and `invites.json` with the hashes of invites.
 	AutoTLS bool `yaml:"auto_tls"`
-	// An [invite](docs/tasks/security.md) for the first start; or put it in `TURNOUT_INVITE`. Either implies
+	// An [invite](docs/tasks/security.md#invites) for the first start; or put it in `TURNOUT_INVITE`. Either implies
 	// `peer.auto_tls`.
 	InviteFile string `yaml:"invite_file"`
 	// Allow addresses that are not loopback without TLS and gossip keys.

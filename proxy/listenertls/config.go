@@ -25,7 +25,7 @@ type Config struct {
 	// Every certificate in the file is a trust anchor. Add all CAs above it too, or the gateway cannot see that one of
 	// them is revoked. Device certificates with a negative serial number are accepted.
 	ClientCAFile string `yaml:"client_ca_file"`
-	// [Revocation lists](docs/tasks/device-tls.md) of these CAs, PEM or DER, such as `[/etc/turnout/devices.crl]`.
+	// [Revocation lists](docs/tasks/device-tls.md#device-certificates) of these CAs, PEM or DER, such as `[/etc/turnout/devices.crl]`.
 	//
 	// Lists may be version 1 or 2, several in one file. With this key set, lists inside `client_ca_file` count too, and
 	// all lists of a CA count. The result matches `openssl verify -crl_check_all`, except that a CA without a list has
@@ -41,7 +41,7 @@ type Config struct {
 	ClientAuth string `yaml:"client_auth"`
 	// `1.2` or `1.3`. If unset, it is `1.2`.
 	MinVersion string `yaml:"min_version"`
-	// Cipher suites of TLS 1.2 for [old devices](docs/tasks/device-tls.md), by their names in OpenSSL or RFC 5246, such
+	// Cipher suites of TLS 1.2 for [old devices](docs/tasks/device-tls.md#small-and-old-devices), by their names in OpenSSL or RFC 5246, such
 	// as `[ECDHE-RSA-AES128-GCM-SHA256, AES128-SHA]`. The gateway chooses their order. TLS 1.3 suites are always on. If
 	// unset, Go's defaults apply.
 	//
@@ -53,7 +53,7 @@ type Config struct {
 	// A record holds one MQTT packet, or several small ones of 512 bytes together. The gateway ignores a device's
 	// `max_fragment_length` and `record_size_limit`.
 	MaxRecordSize int `yaml:"max_record_size"`
-	// Keep the TLS connections of devices when the gateway is upgraded; see the [trade-off](docs/tasks/device-tls.md).
+	// Keep the TLS connections of devices when the gateway is upgraded; see the [trade-off](docs/tasks/device-tls.md#tls-sessions-in-an-upgrade).
 	//
 	// It applies to connections made after the next restart or upgrade that use AES-GCM or ChaCha20-Poly1305.
 	// Connections with a CBC suite still reconnect, because its padding is hard to check in constant time, and so do
@@ -62,7 +62,7 @@ type Config struct {
 	// disables core dumps for itself and its successors. Only one process ever encrypts for a connection, so a failed
 	// upgrade can cost a reconnect but never repeats a nonce.
 	HandOver bool `yaml:"hand_over"`
-	// How long after a full handshake a client may [resume its TLS session](docs/tasks/device-tls.md) at any gateway:
+	// How long after a full handshake a client may [resume its TLS session](docs/tasks/device-tls.md#resume-tls-sessions) at any gateway:
 	// `1m` to `168h`, or `0s` for never.
 	//
 	// A resumed device keeps the identity of its certificate, and revocation and expiry still apply. Ticket keys change
@@ -71,6 +71,14 @@ type Config struct {
 	// new key exchange each time, and the gateway accepts no early data. To void all tickets, install a certificate
 	// with a new private key. To test it, run `openssl s_client` with `-sess_out FILE` at one gateway and with
 	// `-sess_in FILE` at another, which prints `Reused`.
+	//
+	// `turnout_tls_resumptions_total` says why a handshake was not resumed. `no_ticket`: the device offered none
+	// (session IDs are not supported), or the ticket, which holds the device's certificates, would exceed
+	// `max_record_size`. `unknown_key`: the key has expired, all gateways were stopped, or this one cannot reach the
+	// others. `other_settings`: the listener's name, private key, client CAs, `client_auth` or `hand_over` differ from
+	// where the ticket was issued. `expired`: `resume_for` has passed, or clocks differ by more than five minutes.
+	// `declined`: the device has replaced a revoked or expired certificate, or changed its server name, TLS version or
+	// cipher suite.
 	ResumeFor time.Duration `yaml:"resume_for"`
 }
 

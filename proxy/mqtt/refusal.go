@@ -18,9 +18,9 @@ const (
 	RefuseQuota
 	// A rate limit applies.
 	RefuseConnectRate
-	// The client belongs elsewhere for now.
+	// The client belongs elsewhere for now. Gateways do not send it in a CONNACK.
 	RefuseUseAnotherServer
-	// The client belongs elsewhere for good.
+	// The client belongs elsewhere for good. Gateways do not send it in a CONNACK.
 	RefuseServerMoved
 	// The gateway is stopping, and the client should retry. MQTT does not allow 0x8B in a CONNACK.
 	RefuseDraining

@@ -10,7 +10,7 @@ const (
 	Blocked Refusal = "blocked"
 	// A [routing rule](docs/tasks/rules.md) refuses the device. `turnout device route` names the rule.
 	RuleRefuses Refusal = "rule"
-	// No record names a cluster for the device, and the [policy](docs/tasks/devices.md) refuses unknown devices. Use
+	// No record names a cluster for the device, and the [policy](docs/tasks/devices.md#unknown-devices) refuses unknown devices. Use
 	// `turnout device assign`.
 	UnknownDevice Refusal = "unknown_device"
 	// The cluster of the device was removed, or there is none for new devices. Use `turnout device route` and
@@ -21,7 +21,7 @@ const (
 	// The device is strictly pinned to a node that has left the cluster or has no address. Use
 	// `turnout cluster node list` and `turnout device pin`.
 	PinGone Refusal = "pin_gone"
-	// The gateway has not caught up with the others since its start, or is [detached](docs/tasks/gateways.md). Wait;
+	// The gateway has not caught up with the others since its start, or is [detached](docs/tasks/gateways.md#detached-gateways). Wait;
 	// see [alarms](docs/reference/health.md#alarms) if it stays so.
 	NotReady Refusal = "not_ready"
 	// The device is unknown, and its key would be longer than 256 bytes. Use a shorter client identifier, or another

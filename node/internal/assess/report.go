@@ -39,7 +39,7 @@ var (
 	// A broker did not answer, so its channel could not be tested.
 	channelUntested = kind{"channel_untested", client.SeverityUnknown}
 	// Devices subscribe to topics without their key, and such messages do not reach their new cluster, or [go to
-	// another broker](docs/tasks/applications.md). Filters that a running shared topic covers in both clusters do not
+	// another broker](docs/reference/cli.md#turnout-help-application-routing). Filters that a running shared topic covers in both clusters do not
 	// count, unless they can match a device topic. In a stop check, settings still send such messages to the broker.
 	groupTopics = kind{"group_topics", client.SeverityLoss}
 	// The gateways have not seen all subscriptions, so they cannot rule out `group_topics`.

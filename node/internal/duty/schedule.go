@@ -23,7 +23,7 @@ import (
 
 // BackupConfig makes the leader write backups of the tables. All gateways should have the same Dir, on shared storage.
 type BackupConfig struct {
-	// Existing directory that the gateway [may write](docs/tasks/backup.md), which `config check` tests. Without it, no
+	// Existing directory that the gateway [may write](docs/tasks/backup.md#scheduled-backups), which `config check` tests. Without it, no
 	// backups are scheduled.
 	//
 	// The systemd unit may write `/var/backups/turnout` and `/backup` if they exist at its start:

@@ -48,7 +48,7 @@ func (p Product) ListCommands() (list CommandList) {
 func flattenCommands(c *cobra.Command) []*cobra.Command {
 	all := []*cobra.Command{c}
 	for _, child := range c.Commands() {
-		if child.IsAvailableCommand() {
+		if child.IsAvailableCommand() || child.IsAdditionalHelpTopicCommand() {
 			all = append(all, flattenCommands(child)...)
 		}
 	}
