@@ -163,7 +163,9 @@ func (sh *Share) sendCopies(key fsm.DeviceKey, messages []*message) {
 	if !first.fixed && !isDeletion(first) { // any member may have a value to delete
 		// Without a place, all members get the message. At a session that the device has left, it would overtake others.
 		limit := sh.srv.timers.ask
-		if first.Retain || sh.srv.opts.Tables.StoredSession(key, fsm.Tenant{}).At.Cluster != 0 {
+		if sh.srv.opts.Tables.StoredSession(key, fsm.Tenant{}).At.Cluster != 0 {
+			limit = sh.srv.timers.hold / 2 // longer than a thawed gateway waits for the tables
+		} else if first.Retain {
 			limit = sh.srv.timers.straggler
 		}
 		ctx, cancel := context.WithTimeout(sh.legsCtx, limit)
