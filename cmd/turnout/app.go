@@ -219,4 +219,4 @@ func (c choice) Set(s string) error {
 }
 
 // Type returns what help shows as the value.
-func (c choice) Type() string { return strings.Join(c.allowed, "|") }
+func (c choice) Type() string { return strings.TrimPrefix(strings.Join(c.allowed, "|"), "|") }

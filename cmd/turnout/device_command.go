@@ -189,6 +189,10 @@ func isDelivered(r client.CommandResult) bool {
 func judgeCommand(cmd client.Command, r client.CommandResult) error {
 	switch {
 	case r.Reply != nil:
+	case r.Outcome == client.OutcomeOffline:
+		return fmt.Errorf("the device is %s; if it has a persistent session, it may get the command later", r.Outcome)
+	case r.Outcome == client.OutcomeUnknown:
+		return fmt.Errorf("the outcome is %s; the device may still get the command", r.Outcome)
 	case !isDelivered(r):
 		return fmt.Errorf("the command was not delivered: %s", cell(r.Outcome))
 	case cmd.WaitReply != "":
