@@ -147,7 +147,7 @@ type TopicSettings struct {
 
 // OtherTopics says where a message goes whose topic names no device.
 type OtherTopics struct {
-	Policy  string `json:"policy" enum:"refuse,cluster,all"`
+	Policy  string `json:"policy" enum:"refuse,cluster,all" doc:"Where messages go whose topic names no device"`
 	Cluster string `json:"cluster,omitempty" doc:"For policy cluster only"`
 }
 

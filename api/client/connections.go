@@ -8,7 +8,7 @@ import (
 
 // Connection is what happened to a device at one gateway, once or several times: it was refused, it connected, or its session ended.
 type Connection struct {
-	Event       string              `json:"event" enum:"refused,connected,ended"`
+	Event       string              `json:"event" enum:"refused,connected,ended" doc:"What happened to the device"`
 	Reason      string              `json:"reason" doc:"One of a fixed set; docs/reference/refusals.md explains those of refused devices"`
 	Detail      string              `json:"detail,omitempty" doc:"With the reason moved: reassigned, blocked, node_drained, node_lost, rebalanced, return_home, return_from_standby or session_elsewhere"`
 	Cause       string              `json:"cause" doc:"The reason in words"`

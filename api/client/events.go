@@ -24,7 +24,7 @@ var EventTypes = []string{"refused", "connected", "ended", "change", "node", "cl
 //   - missed: Count events of Gateway are not in the stream, 0 if nobody knows how many.
 type Event struct {
 	ID          string              `json:"id,omitempty" doc:"Where to go on after this event"`
-	Type        string              `json:"type" enum:"refused,connected,ended,change,node,alarm,gateway,missed"`
+	Type        string              `json:"type" enum:"refused,connected,ended,change,node,alarm,gateway,missed" doc:"Kind of the event"`
 	Time        time.Time           `json:"time" doc:"By the gateway's clock"`
 	State       string              `json:"state,omitempty" doc:"New state of the node, alarm or gateway"`
 	Reason      string              `json:"reason,omitempty" doc:"One of a fixed set"`

@@ -824,7 +824,7 @@ groups:
           summary: "The table of subscription sets is full"
           description: "Devices with new topic filters would lose them in a move."
           action: |-
-            The [table of subscription sets](docs/tasks/carrying.md) is full. A device with a filter that no other
+            The [table of subscription sets](docs/reference/cli.md#turnout-help-carry-subscriptions) is full. A device with a filter that no other
             device has now counts as unknown, and must subscribe again after a move. Other devices are not affected. A
             set goes with its last device, so remove the records of devices that are gone, or that subscribe to ever new
             filters.

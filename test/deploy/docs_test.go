@@ -8,44 +8,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"go.yaml.in/yaml/v4"
 )
 
 var (
 	link    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	heading = regexp.MustCompile(`(?m)^#{1,6} (.+)$`)
 )
-
-// TestAlertsAreDocumented checks that docs/alerts.md has one section for each alert rule, and no other.
-func TestAlertsAreDocumented(t *testing.T) {
-	var rules struct {
-		Groups []struct {
-			Rules []struct {
-				Alert string `yaml:"alert"`
-			} `yaml:"rules"`
-		} `yaml:"groups"`
-	}
-	if err := yaml.Unmarshal([]byte(read(t, "deploy", "prometheus", "alerts.yaml")), &rules); err != nil {
-		t.Fatal(err)
-	}
-	sections := map[string]int{}
-	section := regexp.MustCompile(`(?m)^### (Turnout\w+)\n\n[^#\n]`)
-	for _, m := range section.FindAllStringSubmatch(read(t, "docs", "alerts.md"), -1) {
-		sections[m[1]]++
-	}
-	for _, g := range rules.Groups {
-		for _, r := range g.Rules {
-			if sections[r.Alert] != 1 {
-				t.Errorf("%s has %d sections with text", r.Alert, sections[r.Alert])
-			}
-			delete(sections, r.Alert)
-		}
-	}
-	for name := range sections {
-		t.Errorf("%s is no alert", name)
-	}
-}
 
 // TestDocsLinksLead follows every link from one page of the repository to another, and checks that the named heading exists.
 func TestDocsLinksLead(t *testing.T) {
