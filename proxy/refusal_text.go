@@ -23,7 +23,7 @@ var refusalTexts = map[result]string{
 	resultOverload:     "the gateway has no file descriptors left; raise its limit of open files, or add a gateway",
 	resultMemory:       "the memory budget for connects is used up, and this connection was the largest, stalled or newest",
 
-	result(budget.TooManySessions): "the gateway has as many sessions as max_sessions allows",
+	result(budget.TooManySessions): "the gateway has as many connections as max_sessions allows",
 	result(budget.GatewayRate):     "more devices connect than connects_per_second of the gateway allows",
 	result(budget.SourceRate):      "more devices connect from this address than connects_per_source of the listener allows",
 	result(budget.ClusterRate):     "more devices connect than the limit of the cluster allows",
@@ -38,7 +38,7 @@ var refusalTexts = map[result]string{
 	result(route.PinGone):         "the device is strictly pinned to a node that has left the cluster",
 	result(route.NotReady):        "this gateway has not caught up with the others since its start, or is detached from them",
 	result(route.RegistryRefused): "the registry of the policy ask refuses the device",
-	result(route.RegistryLater):   "the registry of the policy ask has no place for the device yet",
+	result(route.RegistryLater):   "the registry of the policy ask has no cluster for the device yet",
 	result(route.RegistryFailed):  "the device is unknown, and the registry of the policy ask did not say where it belongs",
 
 	result(route.KeyTooLong): "there is no record of the device, and there cannot be one, because its key would be longer than 256 bytes",
@@ -95,8 +95,8 @@ var endTexts = map[relay.Cause]string{
 	relay.CauseDeviceReset:   "the connection to the device broke",
 	relay.CauseUpstreamReset: "the connection to the broker broke",
 	relay.CauseShutdown:      "the gateway stopped",
-	relay.CauseMoved:         "the gateway ended the session", // package evict replaces this with its reason
-	relay.CauseClosed:        "an operator closed the session",
+	relay.CauseMoved:         "the gateway ended the connection", // package evict replaces this with its reason
+	relay.CauseClosed:        "an operator closed the connection",
 	relay.CauseDrained:       "the gateway was drained",
 	relay.CauseDuplicate:     "the device connected again at another node",
 }
