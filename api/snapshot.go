@@ -130,7 +130,7 @@ func earlier(a, b time.Time) time.Time {
 
 type restoreSnapshotInput struct {
 	DryRun       bool   `query:"dry_run" doc:"Do everything but replace the tables; any gateway can"`
-	OtherCluster bool   `query:"force_other_cluster" doc:"Take a backup of another cluster of gateways; this one stays who it is"`
+	OtherCluster bool   `query:"force_other_cluster" doc:"Take a backup of another installation; this one keeps its ID and its gateways"`
 	Force        bool   `query:"force" doc:"true: restore it although a finding blocks that"`
 	Accept       string `query:"accept" maxLength:"8192" doc:"The field accept of a dry run. A new finding then refuses the restore, even with force"`
 	rawRequest

@@ -50,7 +50,7 @@ func (o Rebase) Copy(r io.Reader, w io.Writer) (SnapshotInfo, error) {
 	case p.index >= o.Index || o.Onto.Index >= o.Index:
 		return SnapshotInfo{}, NewError(CodeConflict, "", "the tables are at index %d or later, not below %d", max(p.index, o.Onto.Index), o.Index)
 	case theirs != ours && !o.OtherCluster:
-		return SnapshotInfo{}, NewError(CodeConflict, "", "the backup is of another cluster of gateways; it is taken all the same only if that is asked for (force_other_cluster)")
+		return SnapshotInfo{}, NewError(CodeConflict, "", "the backup is of another installation; it is taken all the same only if that is asked for (force_other_cluster)")
 	}
 	if err := p.topo.restorable(o.Onto.Features.Allowed(), o.CheckIdentity); err != nil {
 		return SnapshotInfo{}, err

@@ -97,7 +97,7 @@ func proposable(inForce Features, what string, commands ...Command) error {
 		case err != nil:
 			return NewError(CodeInvalid, "", "%s of the backup: %v", what, err)
 		case FeaturesOf(c) > inForce:
-			return NewError(CodeUnsupported, "", "%s of the backup is of feature level %d, this cluster of gateways is at %d: upgrade every gateway first", what, FeaturesOf(c), inForce)
+			return NewError(CodeUnsupported, "", "%s of the backup is of feature level %d, this installation is at %d: upgrade every gateway first", what, FeaturesOf(c), inForce)
 		}
 	}
 	return nil

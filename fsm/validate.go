@@ -32,7 +32,7 @@ func (c *Init) Validate() error {
 		return invalid("rebalance", "can be set once the gateways run")
 	}
 	if s.Expiry != (ExpirySettings{}) {
-		return invalid("expiry", "is set when the cluster of gateways knows it")
+		return invalid("expiry", "is set when the installation knows it")
 	}
 	if len(s.DeviceTopics) > 0 || s.OtherTopics != (OtherTopics{}) {
 		return invalid("device_topics", "can be set once the gateways run")

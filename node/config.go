@@ -118,7 +118,7 @@ type ShutdownConfig struct {
 	ServerReference string `yaml:"server_reference"`
 }
 
-// BootstrapConfig seeds the replicated settings once, when the cluster of gateways is founded.
+// BootstrapConfig seeds the replicated settings once, when the installation is founded.
 type BootstrapConfig struct {
 	// The identity template builds the device key from the CONNECT packet and the device's certificate, for example
 	// `{username}/{client_id}`.

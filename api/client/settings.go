@@ -25,7 +25,7 @@ type PolicyPut struct {
 
 // Settings are the replicated settings that an operator may see.
 type Settings struct {
-	ClusterID string `json:"cluster_id" doc:"Of the cluster of gateways"`
+	ClusterID string `json:"cluster_id" doc:"Of the installation"`
 	Identity  string `json:"identity" doc:"Identity template: CONNECT to device key"`
 	Version   uint64 `json:"version" doc:"For If-Match; shared with the policy"`
 

@@ -12,7 +12,7 @@ import (
 
 // Backup says where a backup comes from.
 type Backup struct {
-	ClusterID string    `json:"cluster_id" doc:"Cluster of gateways"`
+	ClusterID string    `json:"cluster_id" doc:"ID of the installation"`
 	Gateway   string    `json:"gateway" doc:"Id of the gateway whose tables they were"`
 	Name      string    `json:"name,omitempty" doc:"Its name"`
 	Release   string    `json:"release,omitempty" doc:"Version of its binary"`
