@@ -28,8 +28,9 @@ application connects.
 
 Where nodes share sessions, the session is on one node. If that node dies, the application stays connected through
 another, but EMQX 5.8 loses the session. If you drain it, the gateway waits up to 3 s for open acknowledgements and
-resumes the session elsewhere, or tries again after 30 s. Clean sessions, those of absent applications, and RabbitMQ's
-queues stay on the node.
+resumes the session elsewhere, or tries again after 30 s. New connections avoid that node. The session of an absent
+application stays there, because gateways lack its password. So does a clean one, which would lose messages on the way.
+RabbitMQ keeps a queue on the node that made it, whatever "application show" says.
 
 A connected application still hears a broker that you remove, until 10 s after its last device and last QoS 1 message.
 If other clients keep publishing there, that ends after a minute without devices or a backlog. The gateway never

@@ -132,7 +132,8 @@ func (a *app) moveShow() *cobra.Command {
   unchecked  moved as offline while a gateway was gone, which may have been cut off and still serving them
 
 A gateway counts as gone when gossip has lost it, and its port is closed or it has been silent for 15 s. Until then, the
-move waits for it. Late arrivals count in any state. Once a revert has begun, the counts are about the way back.
+move waits for it. Late arrivals count in any state. Once a revert has begun, pending, missing and diverted are about
+the way back. Devices that stayed are counted at the end.
 
 With --carry-sessions, further lines count sessions and retained messages. They keep changing after the move is done,
 as sleeping devices wake up. A device counts for the last move that changed its home.`,

@@ -100,6 +100,7 @@ or user name. Such a rule sends its devices back.
 
 The rate is for all gateways together, and --close-rate and --stop-closing of "turnout settings set" apply too. A dry
 run assumes that devices reconnect after a second. It exits with 1 if nothing would move or the target does not answer.
+A running move estimates its remaining time from its last 10 s.
 
 The move stops itself if devices do not arrive: see "turnout move --help".`,
 		Example: `  turnout move start --from west --to east --dry-run
