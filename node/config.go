@@ -57,7 +57,7 @@ type Config struct {
 	// with `turnout settings` and `turnout policy`.
 	Bootstrap BootstrapConfig `yaml:"bootstrap"`
 	// Topic filters whose messages reach all brokers, as with `turnout topic share FILTER`; the flag is `--share`. A
-	// start applies [only what changed](docs/tasks/shared-topics.md).
+	// start applies [only what changed](docs/reference/cli.md#turnout-serve).
 	Share []string `yaml:"share,omitempty"`
 	// SIGTERM, SIGINT and `turnout gateway drain` stop a gateway in this order: it is no longer ready, waits for
 	// `delay`, closes the listeners, ends its connections at `close_rate`, closes everything else, and exits with
@@ -69,8 +69,8 @@ type Config struct {
 	// its connections. It does not wait if the quorum is lost anyway, as when all gateways stop, or with fewer than
 	// three voters. Add the wait to the service manager's limit. The default is `0s`; the Helm chart sets it.
 	Shutdown ShutdownConfig `yaml:"shutdown"`
-	// An [upgrade](docs/tasks/upgrades.md) applies every changed key except `data_dir`. It runs with the old process's
-	// values of this section.
+	// An [upgrade](docs/tasks/upgrades.md) applies every changed key except `data_dir`, and cannot turn on
+	// `peer.auto_tls`. It runs with the old process's values of this section.
 	Upgrade upgrade.Config `yaml:"upgrade"`
 	// Scheduled [backups](docs/tasks/backup.md). The leader writes them, so use the same section on every gateway and,
 	// if possible, one shared directory.

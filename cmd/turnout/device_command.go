@@ -44,7 +44,8 @@ If the cluster carries sessions, a retained command must be on a device topic. I
 the device's recorded node and the node that it would fail over to, unless tenants share the key. The deletion is unknown
 if the recorded node did not take it. A connected device also gets the empty message.
 
-The API operation send-command describes IDs, replies and limits.`,
+A batch takes each key once, and prints its progress and summary to standard error. The reference of
+POST /v1/devices/{key}/commands describes IDs, replies and limits.`,
 		Example: `  turnout device command meter-17 --payload read --wait-reply 10s
   turnout device command meter-17 --subtopic config --payload interval=60 --retain
   turnout device command meter-17 --subtopic config --payload '' --retain   # deletes the retained command

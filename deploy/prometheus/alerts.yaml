@@ -945,7 +945,7 @@ groups:
           action: |-
             A removal or a restore took a node or cluster out of the tables, and devices are still connected to it.
             Messages to them go elsewhere. An application hears them only until its [broker
-            connection](docs/tasks/applications.md) ends. Stop that broker, or close the connections with
+            connection](docs/reference/cli.md#turnout-application) ends. Stop that broker, or close the connections with
             `turnout session close`. The devices then connect to a broker in the tables.
           runbook: docs/alerts.md#turnoutremovednode
 
@@ -1016,7 +1016,7 @@ groups:
           description: "Their senders do not know. turnout topic show counts them."
           action: |-
             A broker missed messages of a shared topic, or dropped its own before a gateway fetched them.
-            `turnout topic show FILTER` counts them and names the [cause](docs/tasks/shared-topics.md). The alarm ends
+            `turnout topic show FILTER` counts them and names the [cause](docs/reference/guarantees.md#shared-topics). The alarm ends
             10 minutes after the last loss.
           runbook: docs/alerts.md#turnoutsharedtopicloss
       - alert: TurnoutSharedTopicStopped
@@ -1049,7 +1049,7 @@ groups:
             A move, a rule or a standby took connected devices to a cluster that an application's listener does not
             list, so the application misses their messages. Add the cluster to the listener's `clusters`, or bring the
             devices back. If the application is not meant to hear moved devices, [confirm their new
-            cluster](docs/tasks/applications.md).
+            cluster](docs/reference/health.md#application_reach).
           runbook: docs/alerts.md#turnoutapplicationreach
       - alert: TurnoutRegistry
         expr: turnout_alarm{alarm="registry"} == 1

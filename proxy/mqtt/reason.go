@@ -14,10 +14,9 @@ const (
 	ReasonBadLength Reason = "bad_length"
 	// The CONNECT is longer than `max_connect_bytes`. Raise it.
 	ReasonTooLarge Reason = "too_large"
-	// The protocol name is neither MQTT nor MQIsdp. Update the device's software; `strict: false` accepts more.
+	// The protocol name is neither MQTT nor MQIsdp. Update the device's software.
 	ReasonBadProtocolName Reason = "bad_protocol_name"
-	// The protocol level is unknown, or does not fit the protocol name. Update the device's software; `strict: false`
-	// accepts more.
+	// The protocol level is unknown, or does not fit the protocol name. Update the device's software.
 	ReasonBadLevel Reason = "bad_level"
 	// A field of the CONNECT has a wrong length, or a reserved bit is set. Update the device's software;
 	// `strict: false` accepts more.
