@@ -245,7 +245,9 @@ func TestStreamsThroughTheGateway(t *testing.T) {
 	upward, downward := stream(seed), stream(seed+1)
 	w, b := oneCluster(t, testConfig())
 	b.setScript(func(v *brokerConn) {
+		sent := make(chan struct{})
 		go func() {
+			defer close(sent)
 			r := rand.New(rand.NewPCG(seed, 1))
 			v.answer(accept5)
 			for rest := downward; len(rest) > 0; {
@@ -256,6 +258,7 @@ func TestStreamsThroughTheGateway(t *testing.T) {
 			_ = v.conn.(*net.TCPConn).CloseWrite()
 		}()
 		v.drain()
+		<-sent // the broker closes when its script returns
 	})
 	c := w.dial()
 	go func() {

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -27,7 +28,7 @@ func TestReturnThroughTheGateway(t *testing.T) {
 	one.listen(addr)
 	expectEnd(t, c, nil) // after a DISCONNECT, some clients would not connect again
 	x.connect(packet5(key), accept5)
-	if ids := one.ids(); ids[len(ids)-1] != key {
+	if ids := one.ids(); !slices.Contains(ids[slices.Index(ids, key)+1:], key) { // probes come at any time
 		t.Errorf("the device is not at home, which saw %q", ids)
 	}
 	if got := two.seen()[0].got(); string(got) != string(mqtt.ClientDisconnect(mqtt.V5)) {
