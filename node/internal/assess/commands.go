@@ -192,6 +192,8 @@ func (a *Assessor) AssessRestore(ctx context.Context, restored *fsm.Tables, dryR
 		return nil, err
 	}
 	t.reportTopology(ctx, restored.DevicesIn)
+	t.report.add(ofDevices(blocksLost, "will lose a block that the backup lacks, and may connect again",
+		`repeat the later blocks afterwards, which "turnout change list" shows`), t.unblocked)
 	if len(t.before.topo.Clusters) == 0 {
 		t.report.add(ofDevices(destinationUnknown, "will lose their sessions if they changed brokers after the backup, "+
 			"which these gateways cannot know", "restore the newest backup"), group{count: restored.Len()})
@@ -223,6 +225,9 @@ func (t *Tally) addAll(ctx context.Context, restored *fsm.Tables) error {
 				}
 				return after == nil
 			})
+			if losesBlock(&h.Device, after) {
+				t.unblocked.add(string(h.Key))
+			}
 		}
 		certain := t.addDevice(h, after, untracked)
 		if t.standbys[h.Cluster] != nil {

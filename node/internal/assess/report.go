@@ -70,6 +70,8 @@ var (
 	brokerReplaced = kind{"broker_replaced", client.SeverityUnknown}
 	// The change is blocked, because it would remove the node of a strict pin. Pin the devices elsewhere.
 	pinLocksOut = kind{"pin_locks_out", client.SeverityLoss}
+	// A restore lifts or shortens blocks that were set after the backup. Block those devices again.
+	blocksLost = kind{"blocks_lost", client.SeverityWarning}
 	// Devices lose their pin.
 	pinsLost = kind{"pins_lost", client.SeverityWarning}
 	// A pin keeps devices on a node that is draining or is to be stopped.
@@ -190,7 +192,8 @@ func (r report) listFindings() []client.Finding {
 		return slices.Index([]string{client.SeverityLoss, client.SeverityUnknown, client.SeverityWarning}, f.Severity)
 	}
 	slices.SortFunc(list, func(a, b client.Finding) int {
-		return cmp.Or(cmp.Compare(rank(&a), rank(&b)), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Message, b.Message))
+		return cmp.Or(cmp.Compare(rank(&a), rank(&b)), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Message, b.Message),
+			cmp.Compare(a.Remedy, b.Remedy))
 	})
 	return list
 }

@@ -20,8 +20,15 @@ type stopCheck struct {
 	vacated bool                // the devices have another home already
 	report  report
 
-	waiting, leftBehind, unplaced, unrecorded, retained, uncopied, pinned, expected group
+	allowed, blocked                       awaited
+	leftBehind, uncopied, pinned, expected group
 }
+
+// awaited has the devices that depend on the brokers until they connect again.
+type awaited struct{ waiting, unplaced, unrecorded, retained group }
+
+const unblockOrGiveUp = `a blocked device cannot connect: unblock it, or, to give up what it has there, revoke its ` +
+	`credentials, run "turnout device remove KEY" and block it again`
 
 // CheckStop says whether a node can be stopped without a loss, or with node 0 the whole cluster. The error is an
 // *fsm.Error.
@@ -84,18 +91,22 @@ func (s *stopCheck) isUnplaced(h *fsm.Holding, at fsm.Place) bool {
 
 func (s *stopCheck) addDevice(h *fsm.Holding) {
 	at, key := locateSession(s.routing.topo, h), string(h.Key)
+	devices := &s.allowed
+	if h.Blocked {
+		devices = &s.blocked
+	}
 	switch {
 	case s.isUnplaced(h, at):
-		s.unplaced.add(key)
+		devices.unplaced.add(key)
 	case s.stops(at) && h.Noted == at && h.Cluster != at.Cluster:
 		s.leftBehind.add(key)
 	case slices.ContainsFunc(h.Session.Left, func(l fsm.LeftPlace) bool { return l.Outcome.Waiting() && s.stops(l.Place) }),
 		s.stops(at) && h.IsPersistent():
-		s.waiting.add(key)
+		devices.waiting.add(key)
 	case s.stops(at) && !h.Session.Clean:
-		s.unrecorded.add(key)
+		devices.unrecorded.add(key)
 	case s.stops(at) && !s.survives():
-		s.retained.add(key)
+		devices.retained.add(key)
 	case !s.survives() &&
 		slices.ContainsFunc(h.Session.Left, func(l fsm.LeftPlace) bool { return hasUncopied(l) && s.stops(l.Place) }):
 		s.uncopied.add(key)
@@ -127,23 +138,30 @@ func (s *stopCheck) reportDevices() {
 	if !s.cluster.Spec.CarrySessions && !s.survives() {
 		wait = fmt.Sprintf(`"turnout cluster set %s --carry-sessions" lets them follow; then `, s.cluster.Name) + wait
 	}
-	s.report.add(wording{
-		kind: sessionsWaiting, before: "the persistent sessions of", noun: "device", remedy: wait,
-		after: "wait there, with any queued messages",
-	}, s.waiting)
+	s.reportAwaited(&s.allowed, wait, "let them connect first")
+	s.reportAwaited(&s.blocked, unblockOrGiveUp, unblockOrGiveUp)
 	s.report.add(wording{
 		kind: sessionsWaiting, before: "the persistent sessions of", noun: "device", after: "were left there, and will not follow",
 		remedy: "to save them, return the devices to this cluster, turn on its --carry-sessions, and move them again",
 	}, s.leftBehind)
-	s.report.add(ofDevices(sessionsUnplaced, "may have a session at any node of the cluster, because no gateway knows which",
-		"let them connect first; a device that is new has no session"), s.unplaced)
-	s.report.add(ofDevices(sessionsUnrecorded, "connected there last, and may have a session or retained messages there", wait),
-		s.unrecorded)
-	s.report.add(ofDevices(retainedWaiting, "connected there last, and may have retained messages there", wait), s.retained)
 	s.report.add(ofDevices(retainedWaiting, "may have retained messages there that were not copied", publishAgain), s.uncopied)
 	s.report.add(ofDevices(pinsHold, "will keep trying it because of a pin",
 		`pin them to another node with "turnout device pin KEY NODE"`), s.pinned)
 	s.report.add(ofDevices(devicesExpected, "will connect there again", s.vacate), s.expected)
+}
+
+// reportAwaited takes the remedies for devices whose broker is known, and for the others.
+func (s *stopCheck) reportAwaited(devices *awaited, wait, connect string) {
+	s.report.add(wording{
+		kind: sessionsWaiting, before: "the persistent sessions of", noun: "device", remedy: wait,
+		after: "wait there, with any queued messages",
+	}, devices.waiting)
+	s.report.add(ofDevices(sessionsUnplaced, "may have a session at any node of the cluster, because no gateway knows which",
+		connect+"; a device that is new has no session"), devices.unplaced)
+	s.report.add(ofDevices(sessionsUnrecorded, "connected there last, and may have a session or retained messages there", wait),
+		devices.unrecorded)
+	s.report.add(ofDevices(retainedWaiting, "connected there last, and may have retained messages there", wait),
+		devices.retained)
 }
 
 // reportSettings says which settings still send devices or messages there.

@@ -30,6 +30,7 @@ type Tally struct {
 	opened        []fsm.ClusterName      // that the policy or a rule begins to send new devices to
 	held          map[fsm.ClusterID]bool // removed clusters in which the tables themselves know of something to fetch
 	uncertain     group                  // a rule may lead them elsewhere
+	unblocked     group                  // by a restore
 	newcomers     []newcomer
 	// single marks the write of one device, which must not wait for slow gateways.
 	single bool
@@ -121,12 +122,28 @@ func (t *Tally) addDevice(h *fsm.Holding, after *fsm.Device, untracked bool) (ce
 		after = &fsm.Device{Key: h.Key, Origin: fsm.OriginPlaced, Tenant: h.Tenant}
 	}
 	rule, certain := t.after.findDecidingRule(after)
+	if after.Blocked && after.Cluster == 0 && t.isOnlyABlock(h) {
+		return certain
+	}
 	p := path{was: t.before.findDestination(&h.Device), to: t.after.followRule(after, rule), untracked: untracked}
 	if h.Pin != 0 || after.Pin != 0 {
 		t.countPin(h, after, &p)
 	}
 	t.addPath(h, p)
 	return certain
+}
+
+// isOnlyABlock reports whether a record does nothing but refuse its key: it names no home and no session.
+func (t *Tally) isOnlyABlock(h *fsm.Holding) bool {
+	return h.Blocked && h.Cluster == 0 && len(h.Session.Left) == 0 && locateSession(t.before.topo, h).Cluster == 0
+}
+
+// losesBlock reports whether a device can connect sooner with the record after, which is nil if it has none.
+func losesBlock(before, after *fsm.Device) bool {
+	if !before.Blocked || after == nil || !after.Blocked {
+		return before.Blocked
+	}
+	return after.BlockedUntil != 0 && (before.BlockedUntil == 0 || after.BlockedUntil < before.BlockedUntil)
 }
 
 func (t *Tally) countPin(h *fsm.Holding, after *fsm.Device, p *path) {
