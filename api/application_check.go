@@ -33,7 +33,7 @@ func (a *API) addChecks(ctx context.Context, x *client.Application, in *getAppli
 	case x.State == "unknown":
 		x.Checks = append(x.Checks, newCheck("unknown", "the application's gateway did not answer"))
 	case x.Connection == nil:
-		x.Checks = append(x.Checks, newCheck("failed", "the application is not connected%s", a.describeLastRefusal(ctx, x)))
+		x.Checks = append(x.Checks, checkAbsentApplication(x, a.describeLastRefusal(ctx, x)))
 	case !x.Persistent:
 		const text = "its session is clean, so it has missed what was published before it connected at %s"
 		x.Checks = append(x.Checks, newCheck("unknown", text, x.Connection.Since.UTC().Format(time.RFC3339)))
@@ -44,6 +44,24 @@ func (a *API) addChecks(ctx context.Context, x *client.Application, in *getAppli
 	if in.Device != "" {
 		x.Checks = append(x.Checks, a.checkApplicationDevice(ctx, x, fsm.DeviceKey(in.Device))...)
 	}
+}
+
+func checkAbsentApplication(x *client.Application, refusal string) client.ApplicationCheck {
+	if x.Persistent && refusal == "" {
+		return newCheck("unknown", "the application is not connected; brokers that have its session queue messages "+
+			"with QoS 1 or 2 for it, up to their limits")
+	}
+	return newCheck("failed", "the application is not connected%s", refusal)
+}
+
+func checkOfflineDevice(d *fsm.Device) client.ApplicationCheck {
+	switch {
+	case d.Blocked:
+		return newCheck("failed", "the device is blocked")
+	case d.Cluster == 0:
+		return newCheck("failed", "the device is not connected, and has no recorded home; check its key and its log")
+	}
+	return newCheck("unknown", "the device is offline, which is normal if it sleeps; its log says when it was connected")
 }
 
 // describeLastRefusal returns a clause about the application's last refused CONNECT, or "" if none is known.
@@ -77,16 +95,16 @@ func checkApplicationTopic(x *client.Application, topic string) client.Applicati
 }
 
 func (a *API) checkApplicationDevice(ctx context.Context, x *client.Application, key fsm.DeviceKey) (out []client.ApplicationCheck) {
+	d, ok := a.tables.Device(key)
 	live, err := a.opts.Sessions.ListSessions(ctx, SessionQuery{Key: key, Limit: maxCheckedSessions})
 	if err != nil || live.Partial || live.NextCursor != "" {
 		out = append(out, newCheck("unknown", "not all connections of the device could be checked"))
 	} else if len(live.Items) == 0 {
-		out = append(out, newCheck("failed", "the device is not connected; its log may say why"))
+		out = append(out, checkOfflineDevice(&d))
 	}
 	for _, s := range live.Items {
 		out = append(out, checkApplicationLeg(x, s.Cluster, s.Node))
 	}
-	d, ok := a.tables.Device(key)
 	if d.Others.Shared() {
 		out = append(out, newCheck("unknown", "several tenants use this key, and the one that you mean may be offline"))
 	}

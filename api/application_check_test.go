@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/fsm"
 )
 
 func TestApplicationChecks(t *testing.T) {
@@ -16,10 +17,14 @@ func TestApplicationChecks(t *testing.T) {
 		"failed": {
 			checkApplicationTopic(x, "device/a/up"), checkApplicationLeg(x, "east", nil),
 			checkApplicationLeg(x, "west", &client.NodeRef{Name: "w2"}),
+			checkOfflineDevice(&fsm.Device{}), checkOfflineDevice(&fsm.Device{Cluster: 1, Blocked: true}),
+			checkAbsentApplication(&client.Application{}, ""),
+			checkAbsentApplication(&client.Application{Persistent: true}, "; it was refused"),
 		},
 		"unknown": {
 			checkApplicationTopic(x, "jobs/1"), checkApplicationLeg(x, "west", nil),
 			checkApplicationTopic(&client.Application{FilterCount: 1}, "a"),
+			checkOfflineDevice(&fsm.Device{Cluster: 1}), checkAbsentApplication(&client.Application{Persistent: true}, ""),
 		},
 	} {
 		for i, c := range checks {

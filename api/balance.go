@@ -29,7 +29,7 @@ func (a *API) registerBalance() {
 }
 
 func errNoRebalancer() error {
-	return fsm.NewError(fsm.CodeUnsupported, "", "this gateway cannot rebalance sessions")
+	return fsm.NewError(fsm.CodeUnsupported, "", "this gateway cannot rebalance connections")
 }
 
 func (a *API) getBalance(ctx context.Context, _ *struct{}) (*answer[client.Balance], error) {

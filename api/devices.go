@@ -28,9 +28,19 @@ type DevicePath struct {
 func (p *DevicePath) key() (fsm.DeviceKey, *problem) {
 	key := fsm.DeviceKey(p.Key)
 	if !key.Valid() {
-		return "", unprocessable("path.key", "must be 1 to 256 bytes of UTF-8")
+		return "", refuseKey("path.key", key)
 	}
 	return key, nil
+}
+
+// refuseKey explains an invalid key. A device whose key is too long may be connected all the same.
+func refuseKey(field string, key fsm.DeviceKey) *problem {
+	text := "must be 1 to 256 bytes of UTF-8"
+	if len(key) > fsm.MaxKeyBytes {
+		text += "; a device with a longer key has no record: to lock it out, revoke its credentials, " +
+			"and close its connection by the ID in turnout connection list"
+	}
+	return unprocessable(field, text)
 }
 
 func (a *API) registerDevices() {
@@ -204,7 +214,7 @@ func (a *API) changeDevice(ctx context.Context, path *DevicePath, cond *CreatePa
 		return nil, err
 	}
 	if order != nil && order.Mode != "next_connect" && a.tables.Topology().Settings.Closing.Stopped {
-		addDeviceWarning(&out.Body, kindClosingStopped, "the device keeps any session, because closing is stopped on all gateways",
+		addDeviceWarning(&out.Body, kindClosingStopped, "the device keeps any connection, because closing is stopped on all gateways",
 			`an admin ends that with "turnout settings set --resume-closing"`)
 	}
 	if change.Blocked != nil && *change.Blocked && old.Others.Shared() {

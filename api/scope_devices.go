@@ -76,7 +76,7 @@ func (a *API) blockOwnDevice(ctx context.Context, in *patchDeviceInput) (*answer
 	}
 	if !s.ownsWholeKey(topo, d) || slices.ContainsFunc(live.Items, s.hidesSession) || a.mayNameApplication(ctx, key) {
 		// A block holds for all tenants, and for applications.
-		return nil, refuseLimited("block or unblock this key; ask an operator of the whole fleet")
+		return nil, refuseLimited("block or unblock this key; ask an operator of all clusters")
 	}
 	if want != nil && *want != d.Version {
 		return nil, refusal(fsm.NewError(fsm.CodeConflict, "version", "the device has another version"), true)

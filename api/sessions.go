@@ -45,7 +45,7 @@ func (a *API) listSessions(ctx context.Context, in *listSessionsInput) (*answer[
 	}
 	q := SessionQuery{Cluster: f.Cluster, Node: f.Node, Gateway: fsm.GatewayID(in.Gateway), Key: fsm.DeviceKey(in.Device), Cursor: in.Cursor, Limit: in.Limit}
 	if in.Device != "" && !q.Key.Valid() {
-		return nil, unprocessable("query.device", "must be 1 to 256 bytes of UTF-8")
+		return nil, refuseKey("query.device", q.Key)
 	}
 	if q.Gateway != "" {
 		if _, ok := a.tables.Topology().Gateway(q.Gateway); !ok {
@@ -102,7 +102,7 @@ func (a *API) mayClose() *problem {
 		return nil
 	}
 	return newProblem(http.StatusConflict, client.CodeClosingStopped,
-		"closing is stopped on all gateways, so no session was closed; to allow it again, use turnout settings set --resume-closing, or PATCH /v1/settings with closing.stopped false")
+		"closing is stopped on all gateways, so no connection was closed; to allow it again, use turnout settings set --resume-closing, or PATCH /v1/settings with closing.stopped false")
 }
 
 type closeDeviceSessionInput struct {

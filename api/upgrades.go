@@ -97,7 +97,7 @@ func explainUpgradeError(err error, starts bool) *problem {
 		return refusal(err, false)
 	case code == fsm.CodeUnsupported:
 		return newProblem(http.StatusNotImplemented, client.CodeUnsupported,
-			"that gateway runs a release that cannot hand over its sessions; drain it and start the new release")
+			"that gateway runs a release that cannot hand over its connections; drain it and start the new release")
 	case code == fsm.CodeConflict && errors.As(err, &refused):
 		return newProblem(http.StatusConflict, client.CodeConflict, refused.Message)
 	case starts:

@@ -19,7 +19,7 @@ func (n *Node) Abandon() {
 	ctx, cancel := context.WithTimeout(context.Background(), abandonShare)
 	defer cancel()
 	if err := n.gateway.Close(ctx); err != nil {
-		n.log.Warn("sessions were still open at the exit", "error", err)
+		n.log.Warn("connections were still open at the exit", "error", err)
 	}
 	cancel() // the API gets no time for its requests
 	if err := n.api.Close(ctx); err != nil {

@@ -119,11 +119,11 @@ func (n *Node) releaseDevices(ctx context.Context) {
 	n.log.Info("draining", "delay", s.Delay, "close_rate", s.CloseRate, "timeout", s.Timeout)
 	sleep.For(ctx, s.Delay)
 	if end, ok := ctx.Deadline(); ok && float64(n.gateway.Sessions()) > float64(s.CloseRate)*time.Until(end).Seconds() {
-		n.log.Warn("closing sessions faster than shutdown.close_rate; raise shutdown.timeout for a slower stop",
+		n.log.Warn("closing connections faster than shutdown.close_rate; raise shutdown.timeout for a slower stop",
 			"sessions", n.gateway.Sessions(), "within", time.Until(end).Round(time.Second))
 	}
 	if err := n.devices.Drain(ctx, s.CloseRate, s.ServerReference); err != nil {
-		n.log.Warn("not all sessions closed in time; the rest is cut off", "error", err, "took", time.Since(begin).Round(time.Millisecond))
+		n.log.Warn("not all connections closed in time; the rest is cut off", "error", err, "took", time.Since(begin).Round(time.Millisecond))
 		return
 	}
 	n.log.Info("drained", "took", time.Since(begin).Round(time.Millisecond))

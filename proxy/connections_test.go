@@ -108,6 +108,8 @@ func TestWhyDevicesFail(t *testing.T) {
 		{"not MQTT", g, "mqtt", send([]byte("GET / HTTP/1.1\r\n\r\n")), "", "not_mqtt", "does not speak MQTT"},
 		{"old version of MQTT", g, "mqtt", send(connectPacket("MQTT", 9, 2, nil, field("a"))), "", "bad_level", "unknown version of MQTT"},
 		{"plain at a TLS port", g, "tls", send(packet5("a")), "", "tls_handshake", "does not speak TLS on a TLS port"},
+		{"PROXY 1 at a TLS port", g, "tls", send([]byte("PROXY UNKNOWN\r\n")), "", "tls_handshake", "sent a PROXY header"},
+		{"PROXY 2 at a TLS port", g, "mtls", send([]byte("\r\n\r\n\x00\r\nQUIT\n\x20\x00\x00\x00")), "", "tls_handshake", "sent a PROXY header"},
 		{"old TLS", g, "tls", secure(&tls.Config{MaxVersion: tls.VersionTLS12}), "", "tls_handshake", "TLS versions"},
 		{"distrusts the gateway", g, "tls", secure(&tls.Config{RootCAs: other.roots()}), "", "tls_handshake", "does not trust the certificate of this gateway"},
 		{"no certificate", g, "mtls", secure(&tls.Config{}), "", "tls_handshake", "sent no certificate"},

@@ -29,7 +29,7 @@ func TestExplain(t *testing.T) {
 			}
 		}
 	}
-	says(e, `assigned it to the cluster "west"`, `binding names the node "w2"`, `Try 1: the node "w2"`, "Nothing is recorded")
+	says(e, `assigned it to the cluster "west"`, `binding names the node "w2"`, `Try 1: the node "w2"`, "Its record does not change")
 
 	w.frozenAt.Store(new(time.Now())) // a cool-down that does not end
 	brokers["w2"].stop()

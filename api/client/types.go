@@ -188,7 +188,7 @@ type Gateway struct {
 	Role        string `json:"role" doc:"voter, nonvoter, or none when it is not a Raft member"`
 	Leader      bool   `json:"leader" doc:"It is the leader"`
 	Liveness    string `json:"liveness" doc:"alive, suspect, failed, left or unknown, as gossip has it"`
-	Draining    bool   `json:"draining,omitempty" doc:"It closes its sessions and is about to stop"`
+	Draining    bool   `json:"draining,omitempty" doc:"It closes its connections and is about to stop"`
 	Self        bool   `json:"self" doc:"The gateway that answered"`
 	Warning     string `json:"warning,omitempty" doc:"Set for the voters of a zone whose loss would cost the quorum"`
 	Version     uint64 `json:"version" doc:"Version of the record"`

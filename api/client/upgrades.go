@@ -18,9 +18,9 @@ type Upgrade struct {
 	ToRelease   string         `json:"to_release,omitempty" doc:"Absent until the new process has answered"`
 	Started     time.Time      `json:"started" doc:"When it began"`
 	Ended       time.Time      `json:"ended,omitzero" doc:"When it ended"`
-	Kept        int            `json:"kept" doc:"Sessions that the new process took over"`
-	NotKept     []SessionGroup `json:"not_kept,omitempty" doc:"Sessions that cannot move and end as in a drain"`
-	Lost        int            `json:"lost" doc:"Sessions that were cut off because a process failed in the middle"`
+	Kept        int            `json:"kept" doc:"Connections that the new process took over"`
+	NotKept     []SessionGroup `json:"not_kept,omitempty" doc:"Connections that cannot move and end as in a drain"`
+	Lost        int            `json:"lost" doc:"Connections that were cut off because a process failed in the middle"`
 }
 
 // SessionGroup counts the sessions that an upgrade cannot keep for one reason.
@@ -35,7 +35,7 @@ type UpgradePlan struct {
 	FromRelease  string         `json:"from_release" doc:"Release before the upgrade"`
 	ToRelease    string         `json:"to_release,omitempty" doc:"Release of that program, if it is known"`
 	Obstacle     string         `json:"obstacle,omitempty" doc:"Why the upgrade would fail"`
-	Kept         int            `json:"kept" doc:"Sessions that would stay connected"`
-	NotKept      []SessionGroup `json:"not_kept,omitempty" doc:"Sessions that would end as in a drain"`
+	Kept         int            `json:"kept" doc:"Connections that would stay connected"`
+	NotKept      []SessionGroup `json:"not_kept,omitempty" doc:"Connections that would end as in a drain"`
 	Applications int            `json:"applications" doc:"Connections of applications, which would reconnect"`
 }

@@ -72,6 +72,9 @@ are joined. A crash can lose the last 5 s, or the last minute of a problem that 
 // formatAlarmHistory makes no table, because a table would cut off the causes.
 func formatAlarmHistory(h client.AlarmHistory) string {
 	if len(h.Items) == 0 {
+		if len(h.Gaps) == 1 && !h.Gaps[0].From.After(h.From) && !h.Gaps[0].To.Before(h.To) {
+			return "the gateways have no record of that time\n"
+		}
 		return fmt.Sprintf("no problem was recorded from %s to %s\n", h.From.Format(time.RFC3339), h.To.Format(time.RFC3339))
 	}
 	var blocks []string

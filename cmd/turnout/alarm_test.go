@@ -1,6 +1,7 @@
 package main
 
 import (
+	"testing"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/api/client"
@@ -31,5 +32,18 @@ func makeAlarmHistory() client.AlarmHistory {
 		},
 		More: true, Gaps: []client.Period{{From: start.Add(-time.Hour), To: start}}, DroppedUntil: start, Unsaved: []string{"gw-2"},
 		Coverage: client.Coverage{Partial: true, Missing: []string{"1-3"}},
+	}
+}
+
+func TestAlarmHistoryOfATimeWithoutARecord(t *testing.T) {
+	from, to := time.Unix(0, 0).UTC(), time.Unix(120, 0).UTC()
+	for gapEnd, want := range map[time.Time]string{
+		to:                    "the gateways have no record of that time\n",
+		from.Add(time.Minute): "no problem was recorded from 1970-01-01T00:00:00Z to 1970-01-01T00:02:00Z\n",
+	} {
+		h := client.AlarmHistory{From: from, To: to, Gaps: []client.Period{{From: from, To: gapEnd}}}
+		if got := formatAlarmHistory(h); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
 	}
 }

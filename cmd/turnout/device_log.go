@@ -23,7 +23,8 @@ func (a *app) deviceLog() *cobra.Command {
 client identifier. Repeated events share one line, with their number and the last time.
 
 Each gateway keeps up to 16 lines per device in memory, and forgets them in a restart. A device that fails
-before its CONNECT, for example in TLS, appears only in "turnout refusal list".`,
+before its CONNECT, for example in TLS, appears only in "turnout refusal list". Of a client identifier longer than
+256 bytes, give only the first 256.`,
 	}
 	c.Flags().BoolVar(&follow, "follow", false, "go on and print what happens, until Ctrl-C")
 	limits := addLimitFlags(c, "lines", usualLimit)

@@ -25,7 +25,7 @@ import (
 const killSlack = 3 * time.Second
 
 // errForced is the end of a process that was told twice to stop.
-var errForced = errors.New("stopped at once by a second signal, without closing the sessions")
+var errForced = errors.New("stopped at once by a second signal, without closing the connections")
 
 // serveOptions are the choices of serve that are not part of the configuration.
 type serveOptions struct {

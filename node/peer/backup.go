@@ -58,7 +58,7 @@ func (p *Peer) SaveSnapshot(ctx context.Context, w io.Writer) (backup.Header, er
 		Millis: time.Now().UnixMilli(), ContactMillis: -1,
 	}
 	if contact := lastContact(c); contact >= 0 {
-		h.ContactMillis = contact.Milliseconds()
+		h.ContactMillis = (contact + time.Millisecond - 1).Milliseconds() // rounded up, because 0 means the leader
 	}
 	return h, p.backups.Save(ctx, w, h)
 }

@@ -17,7 +17,7 @@ var remedies = map[string]string{
 	alarmReload:   "Install files for peer.tls that belong together and name this gateway; they are read within 30 s.",
 	alarmConflict: "Stop the gateway that runs on the copied data directory, and move the copy aside before you start it again.",
 	alarmDetached: "Join the existing installation as a new gateway, or confirm a separate one as the alarm says.",
-	alarmKey:      "If you are changing the gossip keys, finish that; otherwise make gossip_keys_file the same on all gateways.",
+	alarmKey:      "If you are changing the gossip keys or replacing the CA, finish that; otherwise make gossip_keys_file the same on all gateways.",
 	alarmDiffer:   "Save a backup of a gateway that agrees with the others, then move the data_dir of the one that differs aside, keep it, and join as a new gateway.",
 	alarmLeader:   "Start more than half of the voters, and check that they reach each other on their peer ports.",
 	alarmVoter:    "Start the lost gateway again, or add another one.",

@@ -21,7 +21,7 @@ const (
 	ExpiredCertificate Reason = "expired_certificate"
 	// The device does not accept the certificate of the gateway.
 	GatewayNotTrusted Reason = "gateway_not_trusted"
-	// The device does not speak TLS.
+	// The device does not speak TLS, or a load balancer sent a PROXY header that the listener does not expect.
 	PlainText Reason = "not_tls"
 	// The device closed the connection during the handshake. Some devices do this when they do not trust the gateway.
 	Hangup Reason = "hangup"
@@ -50,6 +50,8 @@ func Device(err error) Cause {
 		return Cause{ExpiredCertificate, "the certificate of the device has expired or is not valid yet"}
 	case errors.As(err, &unverified):
 		return Cause{UnknownCertificate, "the certificate of the device is not accepted; it must come from an authority in client_ca_file"}
+	case errors.As(err, &record) && beginsProxyHeader(record.RecordHeader):
+		return Cause{PlainText, "a load balancer sent a PROXY header; set proxy_protocol and trusted on this listener"}
 	case errors.As(err, &record), strings.Contains(text, "SSLv2"):
 		return Cause{PlainText, "the device does not speak TLS on a TLS port"}
 	case isOneOf(alert, alertProtocolVersion):
@@ -74,4 +76,9 @@ func Device(err error) Cause {
 		return Cause{Hangup, "the device closed the connection during the handshake; it may not trust the certificate of this gateway"}
 	}
 	return Cause{OtherHandshake, "the handshake failed: " + quoteOdd(text)}
+}
+
+// beginsProxyHeader knows the first bytes of both versions of the PROXY protocol.
+func beginsProxyHeader(first [5]byte) bool {
+	return string(first[:]) == "PROXY" || string(first[:]) == "\r\n\r\n\x00"
 }

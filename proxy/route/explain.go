@@ -325,6 +325,6 @@ func (e *Explanation) tellRecord(req *Request, d *Decision) {
 	case d.binds:
 		e.step("The first node of the ring is recorded as its binding once it accepts the device. Another node is not recorded.")
 	case req.Keyed:
-		e.step("Nothing is recorded: if another node serves the device meanwhile, it still returns to its home node.")
+		e.step("Its record does not change: if another node serves the device meanwhile, it still returns to its home node.")
 	}
 }

@@ -21,7 +21,7 @@ export async function open(page) {
         cell: c => c.key || c.client_id ? deviceLink(c.key || c.client_id) : h('span', { class: 'muted' }, 'sent no name') },
       { name: 'Last', sortKey: c => Date.parse(c.last), cell: c => time(c.last) },
       { name: 'Times', kind: 'number', sortKey: c => c.count, cell: c => number(c.count) },
-      { name: 'Why', kind: 'text', cell: c => [reason ? null : [h('b', resultName(c.reason)), ': '], cause(c)] },
+      { name: 'Why', kind: 'text', cell: c => reason ? cause(c) : showReasonAndCause(c) },
       { name: 'From', kind: 'wide', sortKey: c => c.remote || '', cell: c => c.remote },
     ],
   })
@@ -50,4 +50,10 @@ export async function open(page) {
 
   follow({ type: 'refused' }, page.soon(load, 2000))
   await page.every(15, load)
+}
+
+// showReasonAndCause leaves out the start of a cause that only repeats the reason.
+function showReasonAndCause(connection) {
+  const name = resultName(connection.reason)
+  return [h('b', name), ': ', cause(connection).replace(`the ${name}: `, '')]
 }
