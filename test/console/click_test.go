@@ -57,6 +57,15 @@ func TestClickOnMovingPage(t *testing.T) {
 	useMouse(input.DispatchMouseEventTypeMouseReleased)
 	b.sees("URL of the management API")
 
+	b.open("/clusters")
+	b.sees("Add cluster")
+	at, err = chromedp.Run(b.ctx, chromedp.Evaluate[[]float64](fmt.Sprintf(aim, finder("Devices"))))
+	s.must(err)
+	useMouse(input.DispatchMouseEventTypeMousePressed)
+	b.do("move a link", chromedp.Evaluate[chromedp.Void](finder("Devices")+`.style.marginTop = '200px'`))
+	useMouse(input.DispatchMouseEventTypeMouseReleased)
+	b.sees("only blocked")
+
 	// The page moves between aiming and pressing.
 	b.open("/clusters")
 	b.sees("Add cluster")

@@ -56,9 +56,9 @@ for (const end of ['pointerup', 'pointercancel', 'keyup']) {
   addEventListener(end, () => setTimeout(() => { for (const [element, children] of [...waiting]) replace(element, ...children) }))
 }
 
-// News above a pressed button can push it away from the pointer. The button still gets its click, unless the person moves the pointer.
+// News above a pressed button or link can push it away from the pointer. It still gets its click, unless the person moves the pointer.
 addEventListener('pointerdown', down => {
-  const pressed = down.target instanceof Element && down.target.closest('button')
+  const pressed = down.target instanceof Element && down.target.closest('button, a[href]')
   if (!pressed || pressed.hasPointerCapture(down.pointerId)) return // a drag handle keeps its pointer
   pressed.setPointerCapture(down.pointerId)
   pressed.onpointermove = move => {
