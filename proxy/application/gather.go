@@ -3,6 +3,7 @@ package application
 import (
 	"io"
 	"net"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -12,6 +13,8 @@ const (
 	// Bounds of the pause before a read that would most likely bring only a packet or two.
 	minGather = time.Millisecond
 	maxGather = 4 * time.Millisecond
+	// oneTurn is a pause that lasts only while other threads want the processor. A timer would take a millisecond.
+	oneTurn = time.Nanosecond
 	// backlog is more than the fixed windows of RabbitMQ and EMQX, whose rate a pause would limit.
 	backlog  = 100
 	busyTime = time.Second
@@ -30,7 +33,10 @@ func gatherReads(source io.Reader, socket net.Conn, few int, mu *sync.Mutex, lim
 			wait = min(period, limit())
 			mu.Unlock()
 		}
-		if wait > 0 {
+		if wait == oneTurn {
+			runtime.Gosched() // the writers send what the last read has released
+			yieldProcessor()
+		} else if wait > 0 {
 			setLowWater(socket, bufferBytes)                             // or the runtime's poller would still wake for each packet
 			time.Sleep(wait - time.Duration(time.Now().UnixNano())%wait) // all connections wake together
 			setLowWater(socket, 1)
@@ -71,12 +77,9 @@ type pace struct {
 func (p *pace) limitPause(now time.Time, pubacks uint64, window int) time.Duration {
 	if passed := now.Sub(p.since); passed >= paceTime {
 		perWindow := min(passed, busyTime) * time.Duration(window) / time.Duration(max(1, pubacks-p.pubacks))
-		*p = pace{since: now, pubacks: pubacks}
-		switch {
-		case perWindow >= 4*maxGather:
+		*p = pace{since: now, pubacks: pubacks, limit: oneTurn}
+		if perWindow >= 4*maxGather {
 			p.limit = maxGather
-		case perWindow >= minGather*3/2:
-			p.limit = minGather
 		}
 	}
 	return p.limit

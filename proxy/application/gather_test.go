@@ -12,8 +12,8 @@ func TestPauseEndsBeforeTheWindowIsEmpty(t *testing.T) {
 		window    int
 		want      time.Duration
 	}{
-		{0, 20, maxGather}, {1000, 20, maxGather}, {10_000, 20, minGather},
-		{20_000, 20, 0}, {20_000, 1000, maxGather}, {1000, 1, 0},
+		{0, 20, maxGather}, {1000, 20, maxGather}, {10_000, 20, oneTurn},
+		{20_000, 20, oneTurn}, {20_000, 1000, maxGather}, {1000, 1, oneTurn},
 	} {
 		p := pace{since: time.Now()}
 		got := p.limitPause(p.since.Add(time.Second), c.perSecond, c.window)

@@ -20,6 +20,9 @@ func acknowledgeSegments(conn net.Conn) {
 	setOption(conn, syscall.IPPROTO_TCP, syscall.TCP_QUICKACK, 2)
 }
 
+// yieldProcessor lets other threads run first, if any wait.
+func yieldProcessor() { _, _, _ = unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0) }
+
 func setOption(conn net.Conn, level, option uintptr, value int32) {
 	if secured, ok := conn.(*tls.Conn); ok {
 		conn = secured.NetConn()

@@ -9,3 +9,5 @@ func setLowWater(net.Conn, int32) {}
 func acknowledgeSegments(net.Conn) {}
 
 func useRawCalls(conn net.Conn) net.Conn { return conn }
+
+func yieldProcessor() {}
