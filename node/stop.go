@@ -56,6 +56,7 @@ func (n *Node) closeParts(ctx context.Context) error {
 		n.upgrader.Process.Sockets.Close()
 		if n.serving.Load() {
 			n.releaseDevices(ctx)
+			n.sharing.HandOver(ctx)
 		}
 		n.sharing.Pause() // after the devices, for their wills
 		applications, cancel := context.WithTimeout(ctx, goodbyeShare/2)

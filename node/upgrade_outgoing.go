@@ -101,6 +101,7 @@ func (o *outgoing) handOver(ctx context.Context) error {
 }
 
 func (o *outgoing) releaseData(ctx context.Context, parts net.Conn) (state inheritedState, err error) {
+	o.n.sharing.HandOver(ctx)
 	asking, cancel := context.WithTimeout(ctx, o.n.contactWait())
 	defer cancel()
 	state.Contacts = o.n.peer.FindContacts(asking)

@@ -35,6 +35,8 @@ const (
 	// maxSilence is the weight of failed questions in a row at which the next gateway takes a topic. A timeout weighs 1,
 	// because the gateway may only be busy. A refused connection weighs 2.
 	maxSilence = 3
+	// handOverTime is how long a gateway that leaves waits for the next ones to take its topics.
+	handOverTime = 3 * checkInterval
 )
 
 var (
@@ -59,6 +61,7 @@ type Carrier struct {
 	Open   func(*fsm.SharedTopic) *application.Share
 
 	running, paused atomic.Bool
+	leaving         atomic.Bool  // see HandOver
 	yieldEnd        atomic.Int64 // Unix nanoseconds
 	closing         sync.WaitGroup
 	degraded        map[uint64]time.Time // since when, by topic; the goroutine of Run owns it
@@ -79,11 +82,27 @@ func (c *Carrier) Calls() map[string]peer.Call {
 	return mux
 }
 
-func (c *Carrier) isWilling() bool {
+func (c *Carrier) isWilling() bool { return c.canCarry() && !c.leaving.Load() }
+
+func (c *Carrier) canCarry() bool {
 	return c.running.Load() && !c.paused.Load() && !c.Peer.Detached() && time.Now().UnixNano() > c.yieldEnd.Load()
 }
 
-// Pause gives the topics to other gateways, and returns when this one carries none.
+// HandOver offers the topics to other gateways, and waits a moment for them. This one carries each topic until another asks
+// for it, because brokers queue no QoS 0 messages meanwhile. Call it while peers can still reach this process, before Pause.
+func (c *Carrier) HandOver(ctx context.Context) {
+	if len(c.listShares()) == 0 || len(c.listAlive(c.Tables.Topology())) < 2 {
+		return
+	}
+	c.leaving.Store(true)
+	ctx, cancel := context.WithTimeout(ctx, handOverTime)
+	defer cancel()
+	for ctx.Err() == nil && len(c.listShares()) > 0 {
+		sleep.For(ctx, checkInterval/10)
+	}
+}
+
+// Pause ends the topics here, and returns when this gateway carries none.
 func (c *Carrier) Pause() {
 	c.paused.Store(true)
 	var all sync.WaitGroup
@@ -93,8 +112,11 @@ func (c *Carrier) Pause() {
 	all.Wait()
 }
 
-// Resume undoes Pause.
-func (c *Carrier) Resume() { c.paused.Store(false) }
+// Resume undoes HandOver and Pause.
+func (c *Carrier) Resume() {
+	c.leaving.Store(false)
+	c.paused.Store(false)
+}
 
 // Run follows the tables and the other gateways until ctx ends.
 func (c *Carrier) Run(ctx context.Context) {
@@ -122,10 +144,10 @@ func (c *Carrier) assignShares(ctx context.Context, t *fsm.Topology, s *survey) 
 		if share != nil && !c.seesMajority(t) && share.IsContested() {
 			c.yieldEnd.Store(time.Now().Add(yieldTime + rand.N(yieldTime/3)).UnixNano())
 		}
-		if topic.Stopped != "" || !c.isWilling() || !s.isOwn(ctx, t, topic.ID, share != nil) {
+		if topic.Stopped != "" || !c.canCarry() || !s.isOwn(ctx, t, topic.ID, share != nil) {
 			continue
 		}
-		if delete(left, topic.ID); share == nil || !share.IsCurrent(topic) {
+		if delete(left, topic.ID); !c.leaving.Load() && (share == nil || !share.IsCurrent(topic)) {
 			c.closeShare(topic.ID)
 			releaseCall.AskEach(ctx, c.Peer, s.listResponsive(t), topic.ID)
 			c.openShare(topic)
