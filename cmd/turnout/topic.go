@@ -36,6 +36,9 @@ burst, and watches an empty listing for two minutes. Retained values can still d
     A broker that joins later takes the values of the others.
   - If two clients write at once, all brokers end with the value that the gateway got last, unless one has a backlog.
     One broker delivers that value twice, EMQX up to ten seconds later.
+  - A value that crossed while a broker was disconnected wins over one from that broker's queue, such as a will, with the
+    alarm shared_topic_loss. Subscribers get the queued one, and then the winner again if it has at most 512 bytes.
+    The queued one wins if the topic has changed gateways since, or if the broker only stood still.
   - A broker catches up on deletions that it missed, unless another gateway had copied them.
   - A deletion that no gateway saw does not cross. The value can come back, as when you share the topic again.
   - Values on the topics of known devices are not filled in; they follow with --carry-sessions. The publisher's broker

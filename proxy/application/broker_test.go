@@ -27,6 +27,7 @@ type behaviour struct {
 	refusal               byte
 	denied                string // a filter
 	offers                packet.Properties
+	queued                *packet.Publish // follows the CONNACK of a resumed session
 }
 
 func (w *world) addNode(name string, how behaviour) (*broker, fsm.NodeChange) {
@@ -135,5 +136,9 @@ func (b *broker) answerConnect(p *peer, r received) []byte {
 	if b.links = append(b.links, p); !present {
 		b.sessions[id] = map[string]bool{}
 	}
-	return packet.AppendAcceptance(nil, c.Version, present, &b.offers)
+	reply := packet.AppendAcceptance(nil, c.Version, present, &b.offers)
+	if present && b.queued != nil {
+		reply = b.queued.Append(reply, c.Version)
+	}
+	return reply
 }

@@ -51,15 +51,24 @@ func (sh *Share) forwardNext(l *leg) bool {
 		return true
 	}
 	c.mark = mark{time.Now(), append(earlier.earlier, l.place)}
+	newer := sh.demoteStaleValue(c)
 	if sh.members[l].received++; c.Retain {
 		sh.noteValue(l, &c.Publish)
 	}
+	if sh.startCrossing(c); newer != nil {
+		sh.startCrossing(&crossing{
+			Publish: *newer, origin: l, receipt: receipt{link: d.link}, mark: c.mark, cost: maxKeptValue + messageOverhead,
+		})
+	}
+	return true
+}
+
+func (sh *Share) startCrossing(c *crossing) {
 	sh.addCrossing(c)
 	if c.parked = sh.watchLoops(c); !c.parked {
 		sh.dispatch(c)
 	}
 	sh.review(c)
-	return true
 }
 
 // hasCrossed reports whether a marked message is a copy of one that another member has too. Messages cross only once,

@@ -29,6 +29,8 @@ type lastWrite struct {
 	sum     uint32 // of the payload
 	deletes bool
 	queued  bool // it had QoS 1, so a broker would queue the writer's next one for the gateway
+	// repeat is the message without its retain flag, or nil. See [Share.demoteStaleValue].
+	repeat *packet.Publish
 }
 
 // fillPlan is what makes a member's values agree with those of the others.
@@ -57,7 +59,9 @@ func (sh *Share) noteValue(from *leg, p *packet.Publish) {
 	if sh.written == nil || len(sh.written) >= maxMissedTopics {
 		sh.written = map[string]lastWrite{}
 	}
-	sh.written[string(p.Topic)] = lastWrite{from, time.Now(), crc32.ChecksumIEEE(p.Payload), len(p.Payload) == 0, p.QoS > 0}
+	sh.written[string(p.Topic)] = lastWrite{
+		from, time.Now(), crc32.ChecksumIEEE(p.Payload), len(p.Payload) == 0, p.QoS > 0, sh.keepValue(p),
+	}
 }
 
 // planFill compares the values of a member with those of a filled one. It deletes only what is known to be deleted,

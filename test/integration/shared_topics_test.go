@@ -186,6 +186,50 @@ func TestSharedTopicWithADeadMember(t *testing.T) {
 	w.awaitPayload(lamp, "groups/scene", "")
 }
 
+// Mosquitto publishes the wills when it stops, and delivers them after its restart.
+func TestSharedValueSurvivesTheWillOfAStoppedBroker(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	ports, err := harness.FreePorts(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir, home := t.TempDir(), &broker{}
+	start := func() {
+		home.server, err = harness.MosquittoWith(w.ctx, harness.MosquittoWithOptions{
+			Dir: dir, Listeners: []harness.MosquittoListener{{Port: ports[0]}},
+			Settings: []string{"persistence true", "persistence_location " + dir + "/"},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	start()
+	t.Cleanup(func() { _ = home.server.Kill9() })
+	w.addBroker("north", home.server.Address())
+	w.share("groups/#")
+	const topic = "groups/state"
+	panel := w.connectAt(w.brokers["east"][0], "panel", "groups/#")
+	w.connectPaho(harness.DeviceOptions{
+		Address: home.server.Address(), ClientID: "pump", CleanStart: true,
+		Will: &harness.Message{Topic: topic, Payload: []byte("dead"), QoS: 1, Retain: true},
+	})
+
+	_ = home.server.Stop(w.ctx)
+	w.awaitAlarm("shared_topic_member", "north/north-1")
+	w.publish(w.connectAt(w.brokers["west"][0], "pump"), topic, "online", true)
+	w.awaitPayload(panel, topic, "online")
+	start()
+	w.publish(w.connectAt(home, "switch"), "groups/end", "end", false)
+	w.awaitPayload(panel, "groups/end", "end")
+	if got := listOnTopic(panel, topic); !slices.Contains(got, "dead") || got[len(got)-1] != "online" {
+		t.Errorf("the panel got %v", got)
+	}
+	for _, b := range []*broker{home, w.brokers["west"][0], w.brokers["east"][0]} {
+		w.awaitPayload(w.connectAt(b, "late", topic), topic, "online")
+	}
+}
+
 func TestSharedTopicStopsAtABridge(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

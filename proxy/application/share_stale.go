@@ -1,0 +1,50 @@
+package application
+
+import (
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/proxy/application/packet"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+)
+
+// A broker that stops publishes its devices' wills, and delivers them when it is back. By then the devices have announced
+// themselves at other members. So a retained value that crossed during a member's absence wins over one from that member's
+// queue. MQTT gives neither a time, so the operator is told. This file needs the session's lock.
+
+// maxKeptValue is the size of the largest message that the gateway keeps for a repeat.
+const maxKeptValue = 512
+
+// keepValue returns a retained message for lastWrite.repeat.
+func (sh *Share) keepValue(p *packet.Publish) *packet.Publish {
+	isAway := func(l *leg) bool { return l.link == nil }
+	if p.Size(mqtt.V5) > maxKeptValue || p.HasExpiry() || !slices.ContainsFunc(sh.legs, isAway) {
+		return nil
+	}
+	kept := *p
+	kept.Retain = false
+	return &kept
+}
+
+// demoteStaleValue lets an overtaken value cross as an ordinary message. It returns the winning value, which subscribers
+// must hear again behind it, or nil.
+func (sh *Share) demoteStaleValue(c *crossing) *packet.Publish {
+	k, m := c.receipt.link, sh.members[c.origin]
+	// Under a flood no ping finds the queue empty, so the link's age counts too.
+	wasQueued := c.QoS > 0 && k.sessionPresent && k.probe.proofs == 0 && time.Since(k.began) < sh.srv.timers.hold
+	if !c.Retain || !wasQueued || m.left.IsZero() {
+		return nil
+	}
+	last := sh.written[string(c.Topic)]
+	if last.origin == c.origin || last.at.Before(m.left) || last.at.After(k.began) {
+		return nil
+	}
+	if c.Retain = false; last.sum == crc32.ChecksumIEEE(c.Payload) {
+		return nil
+	}
+	const text = "had queued a retained value on %.128q during its outage; the value from %s counts as newer"
+	sh.noteLoss(m, fmt.Sprintf(text, c.Topic, last.origin.name))
+	return last.repeat
+}
