@@ -257,6 +257,18 @@ func TestDamagedSnapshotWithoutLog(t *testing.T) {
 	}
 }
 
+func TestForbiddenSnapshotIsNotDamaged(t *testing.T) {
+	s, err := Open(writeData(t, 1000), Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	v, err := s.verify(func(string) (raft.SnapshotMeta, error) { return raft.SnapshotMeta{}, os.ErrPermission }, "restore")
+	if len(v.damaged) > 0 || !errors.Is(err, os.ErrPermission) || !strings.HasSuffix(err.Error(), "the gateway's user") {
+		t.Errorf("damaged %v, error %v", v.damaged, err)
+	}
+}
+
 // Entries from before a leader's snapshot was installed need not be what the cluster agreed on.
 func TestDamagedSnapshotOverForeignLog(t *testing.T) {
 	dir := writeData(t, 1000)

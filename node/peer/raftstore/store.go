@@ -128,6 +128,9 @@ func (s *Store) verify(check func(id string) (raft.SnapshotMeta, error), advice 
 			v.snapshot = meta
 			break
 		}
+		if errors.Is(err, fs.ErrPermission) { // that is no proof of damage
+			return v, fmt.Errorf("open snapshot: %w; give all files in data_dir to the gateway's user", err)
+		}
 		v.damaged, reasons = append(v.damaged, id), append(reasons, err)
 	}
 	for _, id := range v.damaged {

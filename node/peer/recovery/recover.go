@@ -26,6 +26,9 @@ import (
 // file exists in the data directory from the beginning of a recovery to its end. No gateway starts while it exists, and the recovery can be run again.
 const file = "recovery"
 
+// keptPrefix begins the name of the directory with the old files.
+const keptPrefix = "before-recovery-"
+
 // ParseSurvivor reads "<gateway id>@<host:port of its peer port>".
 func ParseSurvivor(s string) (Server, error) {
 	at, err := link.ParseTarget(s)
@@ -109,7 +112,7 @@ func Recover(dataDir string, survivors []Server, logger *slog.Logger) (Result, e
 		return Result{}, err
 	}
 	report, err := recoverStore(store, dataDir, data, survivors, raftLogger)
-	return report, errors.Join(err, store.Close())
+	return report, errors.Join(err, store.Close(), restoreOwner(dataDir))
 }
 
 func recoverStore(store *raftstore.Store, dataDir string, data Report, survivors []Server, logger hclog.Logger) (Result, error) {
@@ -158,7 +161,7 @@ func begin(dataDir string, survivors []Server) (record, error) {
 	slices.Sort(names)
 	b, err := durable.ReadFile(filepath.Join(dataDir, file), 4<<10)
 	if errors.Is(err, fs.ErrNotExist) {
-		rec := record{Survivors: names, Kept: filepath.Join(dataDir, "before-recovery-"+time.Now().UTC().Format("20060102T150405.000000000Z"))}
+		rec := record{Survivors: names, Kept: filepath.Join(dataDir, keptPrefix+time.Now().UTC().Format("20060102T150405.000000000Z"))}
 		if _, err := os.Stat(rec.Kept); !errors.Is(err, fs.ErrNotExist) {
 			return rec, fmt.Errorf("keep files: %s is there already", rec.Kept)
 		}
