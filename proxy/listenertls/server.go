@@ -4,6 +4,7 @@
 package listenertls
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -68,48 +69,71 @@ func (s *Server) chooseConfig(*tls.ClientHelloInfo) (*tls.Config, error) {
 // TLSConfig returns a configuration that stays the same; each handshake gets the newest files through it.
 func (s *Server) TLSConfig() *tls.Config { return s.serving }
 
-// Reload reads the files again, for new handshakes only. After an error, which names the file, nothing changes.
-func (s *Server) Reload() error {
+// Reload reads the files again, for new handshakes only. An error names the file. The certificate and its key change
+// together or not at all, and so do the clients' CAs and revocation lists. A fault in one group does not hold up the other.
+func (s *Server) Reload() (err error) {
 	s.reading.Lock()
 	defer s.reading.Unlock()
-	c := s.baseConfig()
-	pair, err := textfile.LoadKeyPair(s.cfg.CertFile, s.cfg.KeyFile)
-	if err != nil {
-		return fmt.Errorf("load cert_file %s with key_file %s: %w", s.cfg.CertFile, s.cfg.KeyFile, err)
+	old, next := s.current.Load(), &loadedFiles{config: s.baseConfig()}
+	if old != nil {
+		*next = *old
+		next.config = old.config.Clone()
 	}
-	c.Certificates = []tls.Certificate{pair}
-	next := &loadedFiles{config: c, chain: []*x509.Certificate{pair.Leaf}}
-	for _, der := range pair.Certificate[1:] {
-		if cert, err := x509.ParseCertificate(der); err == nil { // devices judge what else is there
-			next.chain = append(next.chain, cert)
-		}
-	}
-	if c.ClientAuth = s.cfg.clientAuthType(); c.ClientAuth != tls.NoClientCert {
-		text, err := os.ReadFile(s.cfg.ClientCAFile)
-		if err != nil {
-			return fmt.Errorf("load client_ca_file: %w", err)
-		}
-		if next.authorities, err = textfile.Certificates(text); err != nil {
-			return fmt.Errorf("load client_ca_file %s: %w", s.cfg.ClientCAFile, err)
-		}
-		c.ClientCAs = textfile.Pool(next.authorities)
-	}
-	if next.revoked, err = loadRevocations(s.cfg, next.authorities); err != nil {
+	ownErr, clientsErr := next.loadCertificate(s.cfg), next.loadClientTrust(s.cfg)
+	if err := cmp.Or(ownErr, clientsErr); err != nil && old == nil {
 		return err
 	}
-	if old := s.current.Load(); old != nil {
-		if err := next.revoked.checkNoneMissing(old.revoked.lists, next.authorities); err != nil {
-			return err
-		}
+	if clientsErr != nil {
+		clientsErr = fmt.Errorf("%w; no new CA or revocation applies until that is repaired", clientsErr)
 	}
-	c.VerifyConnection = next.revoked.verifyConnection
 	if s.resumption != nil {
 		if next.binding, err = s.computeBinding(next); err != nil {
 			return err
 		}
-		c.SessionTicketsDisabled = false
+		next.config.SessionTicketsDisabled = false
 	}
 	s.current.Store(next)
+	return cmp.Or(clientsErr, ownErr)
+}
+
+// loadCertificate changes nothing after an error.
+func (f *loadedFiles) loadCertificate(cfg Config) error {
+	pair, err := textfile.LoadKeyPair(cfg.CertFile, cfg.KeyFile)
+	if err != nil {
+		return fmt.Errorf("load cert_file %s with key_file %s: %w", cfg.CertFile, cfg.KeyFile, err)
+	}
+	f.config.Certificates, f.chain = []tls.Certificate{pair}, []*x509.Certificate{pair.Leaf}
+	for _, der := range pair.Certificate[1:] {
+		if cert, err := x509.ParseCertificate(der); err == nil { // devices judge what else is there
+			f.chain = append(f.chain, cert)
+		}
+	}
+	return nil
+}
+
+// loadClientTrust changes nothing after an error.
+func (f *loadedFiles) loadClientTrust(cfg Config) error {
+	var authorities []*x509.Certificate
+	var pool *x509.CertPool
+	if cfg.clientAuthType() != tls.NoClientCert {
+		text, err := os.ReadFile(cfg.ClientCAFile)
+		if err != nil {
+			return fmt.Errorf("load client_ca_file: %w", err)
+		}
+		if authorities, err = textfile.Certificates(text); err != nil {
+			return fmt.Errorf("load client_ca_file %s: %w", cfg.ClientCAFile, err)
+		}
+		pool = textfile.Pool(authorities)
+	}
+	revoked, err := loadRevocations(cfg, authorities)
+	if err == nil && f.revoked != nil {
+		err = revoked.checkNoneMissing(f.revoked.lists, authorities)
+	}
+	if err != nil {
+		return err
+	}
+	f.authorities, f.revoked = authorities, revoked
+	f.config.ClientAuth, f.config.ClientCAs, f.config.VerifyConnection = cfg.clientAuthType(), pool, revoked.verifyConnection
 	return nil
 }
 
