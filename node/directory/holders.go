@@ -209,7 +209,10 @@ func (p *partition) adoptEntries(h *holder, reason string, except *snapshot) (co
 		}
 		d := newDeparture(topo, &e.record, h.id, h.name)
 		d.At, d.Reason, d.Repeated = now, reason, true // only the holder knew whether it was repeated
-		orphans = append(orphans, d)
+		if orphans = append(orphans, d); len(orphans) == maxChunk {
+			p.adopt(orphans)
+			orphans = make([]Departure, 0, maxChunk)
+		}
 		return true
 	})
 	p.adopt(orphans)

@@ -15,6 +15,9 @@ const (
 	tickPause  = 200 * time.Millisecond // between two looks at members and departures
 	batchPause = 20 * time.Millisecond  // after a batch of inputs, so that a busy gateway fills its packets
 	clockPause = time.Minute            // between two messages that keep the clocks together
+	// maxChunk bounds the lists that a storm fills. Go cannot interrupt the copying of a growing list, so the garbage
+	// collector would wait for it with all event loops stopped.
+	maxChunk = 1024
 )
 
 // input is work for the publisher: a session that began or ended, or a task.
@@ -30,6 +33,7 @@ type inbox struct {
 	wake chan struct{}
 
 	mu     sync.Mutex // guards what follows; no other lock is taken under it
+	full   [][]input  // chunks before inputs
 	inputs []input
 	closed bool
 }
@@ -41,18 +45,21 @@ func (b *inbox) post(in input) bool {
 	if b.closed {
 		return false
 	}
+	if len(b.inputs) == maxChunk {
+		b.full, b.inputs = append(b.full, b.inputs), make([]input, 0, maxChunk)
+	}
 	if b.inputs = append(b.inputs, in); len(b.inputs) == 1 {
 		signal(b.wake)
 	}
 	return true
 }
 
-func (b *inbox) takeAll(last bool) []input {
+func (b *inbox) takeAll(last bool) [][]input {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	inputs := b.inputs
-	b.inputs, b.closed = make([]input, 0, min(len(inputs), 1024)), last
-	return inputs
+	chunks := append(b.full, b.inputs)
+	b.full, b.inputs, b.closed = nil, make([]input, 0, len(chunks[0])), last
+	return chunks
 }
 
 // publisher is the holder's side of the directory: it tells the owners about the sessions of this gateway. One
@@ -178,7 +185,13 @@ func (p *publisher) sendClock() {
 }
 
 func (p *publisher) handleInputs(last bool) {
-	for _, in := range p.inbox.takeAll(last) {
+	for _, chunk := range p.inbox.takeAll(last) {
+		p.handleChunk(chunk)
+	}
+}
+
+func (p *publisher) handleChunk(inputs []input) {
+	for _, in := range inputs {
 		switch {
 		case in.task != nil:
 			in.task()

@@ -3,6 +3,7 @@ package directory
 import (
 	"context"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -205,7 +206,7 @@ func (d *Directory) sendArrivals(ctx context.Context, a *arrivals) {
 		case <-a.inbox.wake:
 		}
 		var list []Departure
-		for _, in := range a.inbox.takeAll(false) {
+		for _, in := range slices.Concat(a.inbox.takeAll(false)...) {
 			list = append(list, d.options.describeLost(in.session))
 		}
 		_, _ = transit.Call[bool](ctx, a.link, callArrivals, list) // it fails only when nobody needs them any more

@@ -60,11 +60,11 @@ type gatewayData struct {
 }
 
 // encode returns a batch in the JSON batch format of CloudEvents.
-func (w *Webhook) encode(batch []event) ([]byte, error) {
+func (w *Webhook) encode(batch []*event) ([]byte, error) {
 	id := w.options.Gateway()
 	out := make([]cloudEvent, len(batch))
-	for i := range batch {
-		e, d := &batch[i], &batch[i].Device
+	for i, e := range batch {
+		d := &e.Device
 		device := cmp.Or(string(d.Key), d.ClientID)
 		out[i] = cloudEvent{
 			SpecVersion: "1.0", ID: w.formatID(e), Source: "/turnout/gateways/" + id, Type: e.Type, Subject: formatSubject(device),

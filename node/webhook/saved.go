@@ -50,10 +50,12 @@ func (w *Webhook) Open() {
 }
 
 // exportEvents returns the events of these lists with their ids.
-func (w *Webhook) exportEvents(lists ...[]event) []event {
-	events := slices.Concat(lists...)
-	for i := range events {
-		events[i].ID = w.formatID(&events[i])
+func (w *Webhook) exportEvents(lists ...[]*event) []event {
+	all := slices.Concat(lists...)
+	events := make([]event, len(all))
+	for i, e := range all {
+		events[i] = *e
+		events[i].ID = w.formatID(e)
 	}
 	return events
 }

@@ -97,7 +97,7 @@ func (w *Webhook) sendAll(ctx context.Context, limits *receiverLimits) {
 	}
 }
 
-func (w *Webhook) takeBatch(size int) []event {
+func (w *Webhook) takeBatch(size int) []*event {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.released {
@@ -115,7 +115,7 @@ func (w *Webhook) takeBatch(size int) []event {
 
 // deliver sends a batch until the receiver takes or refuses it. It returns false if the events must be queued again,
 // because ctx has ended or the batch is too large.
-func (w *Webhook) deliver(ctx context.Context, batch []event, limits *receiverLimits) bool {
+func (w *Webhook) deliver(ctx context.Context, batch []*event, limits *receiverLimits) bool {
 	body, err := w.encode(batch)
 	if err != nil {
 		w.dropBatch(batch, err)
@@ -149,7 +149,7 @@ func (w *Webhook) deliver(ctx context.Context, batch []event, limits *receiverLi
 	return false
 }
 
-func (w *Webhook) dropBatch(batch []event, cause error) {
+func (w *Webhook) dropBatch(batch []*event, cause error) {
 	w.options.Logger.Error("events for the webhook dropped", "receiver", w.host, "events", len(batch), "error", cause)
 	w.CountDropped(len(batch))
 }

@@ -40,7 +40,7 @@ func TestRetryAfter(t *testing.T) {
 		if err := w.Reload(); err != nil {
 			t.Fatal(err)
 		}
-		w.deliver(t.Context(), []event{{Type: online}}, new(receiverLimits))
+		w.deliver(t.Context(), []*event{{Type: online}}, new(receiverLimits))
 		if !slices.Equal(requests, []time.Duration{0, 2 * time.Minute, 5 * time.Minute}) || w.dropped != 1 {
 			t.Errorf("requests at %v, %d events dropped", requests, w.dropped)
 		}

@@ -56,8 +56,8 @@ type Webhook struct {
 	handOver atomic.Pointer[transit.Link] // nil unless an upgrade runs
 
 	mu        sync.Mutex // guards what follows
-	queue     []event    // the oldest first
-	batch     []event    // events that were taken out of the queue and have not arrived yet
+	queue     []*event   // the oldest first; pointers, because the list is copied when it grows
+	batch     []*event   // events that were taken out of the queue and have not arrived yet
 	number    uint64
 	overflows uint64 // how often the buffer was too small
 	dropped   uint64 // events since lastDrop was zero
@@ -102,7 +102,7 @@ func (w *Webhook) queueEvent(e event) uint64 {
 	defer w.mu.Unlock()
 	w.number++
 	e.number = w.number
-	if w.queue = append(w.queue, e); len(w.queue) >= w.options.Config.BatchSize {
+	if w.queue = append(w.queue, &e); len(w.queue) >= w.options.Config.BatchSize {
 		select {
 		case w.more <- struct{}{}:
 		default:
@@ -128,9 +128,9 @@ func (w *Webhook) trimQueue(room int) (excess int) {
 	w.overflows++
 	n := min(over, len(w.queue))
 	for range n {
-		i := max(0, slices.IndexFunc(w.queue, func(e event) bool { return e.Gateway == nil }))
+		i := max(0, slices.IndexFunc(w.queue, func(e *event) bool { return e.Gateway == nil }))
 		copy(w.queue[1:], w.queue[:i])
-		w.queue[0], w.queue = event{}, w.queue[1:]
+		w.queue[0], w.queue = nil, w.queue[1:]
 	}
 	w.drop(n)
 	return over - n
