@@ -153,7 +153,9 @@ func (l *Loop) serveRound() time.Duration {
 		l.register()
 	}
 	took := time.Since(l.now)
-	l.work.Add(int64(took))
+	if l.work.Add(int64(took)); took > longRound {
+		l.recentRounds.Add(int64(took / longRound))
+	}
 	return took
 }
 

@@ -10,6 +10,9 @@ const (
 	loadWindow = 500 * time.Millisecond
 	// minRounds is how many rounds in a window are worth a spare processor.
 	minRounds = 100
+	// longRound is the time after which a round counts again. Overloaded loops make few rounds, and must not lose the spare
+	// processor for that.
+	longRound = time.Millisecond
 	// roundsPerHandshake weighs the two loads. With a spare processor, the goroutine of a handshake wakes another
 	// thread at each step, which costs about as much as this many rounds save.
 	roundsPerHandshake = 20
