@@ -40,11 +40,14 @@ func main() {
 	flag.BoolVar(&o.profile, "profile", false, "write a CPU profile of each gateway and step; use it with -keep")
 	flag.BoolVar(&o.targets, "targets", false, "also fail for a slow move, a wrong estimate or over 50 ms of work in a round")
 	worker := flag.String("worker", "", "play devices and brokers for the driver at this socket")
+	sleeper := flag.String("sleeper", "", "measure the pauses of the host for the driver at this socket")
 	flag.Parse()
 
 	var err error
 	if *worker != "" {
 		err = runWorker(*worker, flag.Args())
+	} else if *sleeper != "" {
+		err = runSleeper(*sleeper)
 	} else {
 		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 		err = runDriver(ctx, o, os.Stdout)

@@ -93,6 +93,10 @@ func (s *stand) startAll() error {
 	s.running.Go(func() { _ = http.Serve(webhook, s.receiver) })
 	s.running.Go(func() { acceptAll(links, s.crowd.serveLink) })
 	s.running.Go(func() { s.crowd.keepConnecting(s.life) })
+	sleeper := harness.ProcessOptions{Path: "/proc/self/exe", Args: []string{"-sleeper", s.pathOf("driver")}}
+	if err := s.startProcess("sleeper", sleeper); err != nil {
+		return err
+	}
 	if err := s.startGateways(ctx, 0, 3); err != nil {
 		return err
 	}

@@ -28,6 +28,7 @@ const (
 	Pause                 // Value is microseconds for which a loop served nothing new, for any reason
 	Round                 // Value is microseconds of a round, less its thread's wait for a CPU
 	Work                  // Value is microseconds of CPU time in a round
+	Stall                 // Value is microseconds by which an idle real-time thread woke late
 )
 
 // Message is one order or report.
