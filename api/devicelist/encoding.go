@@ -271,6 +271,6 @@ func doubtful(w word) error {
 	if len(readings) == 0 {
 		return fmt.Errorf("line %d: the file is not UTF-8 and its encoding is not known; save it as UTF-8", w.line)
 	}
-	return fmt.Errorf("line %d: the file is not UTF-8 and its encoding is not certain: a value reads %s; name the encoding or save the file as UTF-8",
+	return fmt.Errorf("line %d: the file is not UTF-8 and its encoding is not certain: a value reads %s; name the encoding (--encoding) or save the file as UTF-8",
 		w.line, strings.Join(readings, ", "))
 }

@@ -272,6 +272,11 @@ func (l *List) records(text *bufio.Reader, yield func(Row, error) bool) {
 		if errors.As(err, &bad) {
 			row := Row{Line: l.header.line + bad.StartLine}
 			row.problem("", "", bad.Err.Error())
+			if bad.Line > bad.StartLine { // skipping this one row would hide those behind it
+				const text = "line %d: a quote is not closed, and takes in the rows up to line %d"
+				yield(Row{}, fmt.Errorf(text, row.Line, l.header.line+bad.Line))
+				return
+			}
 			if !yield(row, nil) {
 				return
 			}
@@ -311,6 +316,8 @@ func (l *List) parseRecord(cells []string, line int) Row {
 		switch value := clean(shown); {
 		case doubt != "" && i < len(l.header.names) && l.header.names[i] != "":
 			row.problem(l.header.names[i], value, doubt)
+		case l.contradictsEarlierCell(cells, i):
+			row.problem(l.header.names[i], value, "the other column of this name has another value")
 		case i == keyAt:
 			l.readKey(&row, cells, quotedKey)
 		case i < len(l.header.names) && l.header.names[i] != "":
@@ -340,6 +347,15 @@ func (l *List) parseRecord(cells []string, line int) Row {
 	l.checkHexKey(&row)
 	l.checkCluster(&row)
 	return row
+}
+
+// contradictsEarlierCell reports whether the column of a cell is there twice, with different values.
+func (l *List) contradictsEarlierCell(cells []string, i int) bool {
+	if i >= len(l.header.names) || l.header.names[i] == "" {
+		return false
+	}
+	first := slices.Index(l.header.names, l.header.names[i])
+	return first < i && clean(cells[first]) != clean(cells[i])
 }
 
 // skipRecord reports whether a record is empty, the header once more, or the frame of a printed table.

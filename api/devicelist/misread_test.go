@@ -21,6 +21,16 @@ func TestUnknownColumns(t *testing.T) {
 	wantImport(t, "name,clustr\na,west\n", Options{KeyColumn: "name"}, "a", "rename it to cluster")
 }
 
+func TestOpenQuoteHidesNoRows(t *testing.T) {
+	wantImport(t, "key,cluster\na,west\n\"b,west\nc,west\nd,west\n", Options{}, "", "line 3: a quote is not closed")
+	wantImport(t, "key,cluster\n\"a,west\nb,west\n\"c\",west\nd,west\n", Options{}, "", "up to line 4")
+	wantImport(t, "key,cluster\na,west\n\"b,west\n", Options{}, "a>west", "quoted-field")
+}
+
+func TestColumnThatIsThereTwice(t *testing.T) {
+	wantImport(t, "key,cluster,cluster\na,west,west\nb,west,east\n", Options{}, "a>west", "has another value")
+}
+
 func TestNumbersAmongHexadecimalKeys(t *testing.T) {
 	const top, hex = "key\nA0B1C2D3\n", "A0B1C2D3"
 	for _, key := range []string{"123456", "1234560000000", "0"} {

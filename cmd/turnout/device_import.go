@@ -150,7 +150,7 @@ func (a *app) importList(
 // listRefused ends an import of a list with problems, and its dry run.
 func listRefused(problems int) error {
 	return fmt.Errorf("problems in the list: %d; nothing was written; "+
-		"correct them, or import the other rows with --skip-rejected", problems)
+		"correct them, or import the rest with --skip-rejected, which leaves out these rows and columns", problems)
 }
 
 // printImport says what an import did or would do.
