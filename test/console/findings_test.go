@@ -303,6 +303,9 @@ func TestFindingsOfOtherChanges(t *testing.T) {
 			t.Errorf("the finding is repeated:\n%s", b.text())
 		}
 	}
+	b.open("/moves/new?from=west&percent=0")
+	b.clicks("Show the plan")
+	b.sees("A share must be above 0")
 	b.open("/moves/new?from=west")
 	b.clicks("Show the plan")
 	seesLoss("plan")

@@ -47,6 +47,9 @@ export async function open(page) {
   })
 
   async function look(v) {
+    if (v.percent === 0 || v.first === 0) { // the API would take that for all devices
+      return replace(plan, h('p', status('bad', 'A share must be above 0 %.')))
+    }
     const request = { method: 'POST', path: '/v1/moves', body: spec(v) }
     planning = new AbortController()
     replace(plan, h('p', status('busy', 'The gateway checks what this move would do.')))
