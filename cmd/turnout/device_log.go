@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/fsm"
 )
 
 // followPause is the time between two questions of --follow.
@@ -23,13 +24,13 @@ func (a *app) deviceLog() *cobra.Command {
 client identifier. Repeated events share one line, with their number and the last time.
 
 Each gateway keeps up to 16 lines per device in memory, and forgets them in a restart. A device that fails
-before its CONNECT, for example in TLS, appears only in "turnout refusal list". Of a client identifier longer than
-256 bytes, give only the first 256.`,
+before its CONNECT, for example in TLS, appears only in "turnout refusal list". Client identifiers that agree in their
+first 256 bytes share one log.`,
 	}
 	c.Flags().BoolVar(&follow, "follow", false, "go on and print what happens, until Ctrl-C")
 	limits := addLimitFlags(c, "lines", usualLimit)
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
-		q := client.ConnectionQuery{Device: args[0], Limit: mostConnections(limits)}
+		q := client.ConnectionQuery{Device: args[0][:min(len(args[0]), fsm.MaxKeyBytes)], Limit: mostConnections(limits)}
 		list, err := listConnections(ctx, cl, q, limits)
 		if err != nil {
 			return err

@@ -26,6 +26,7 @@ func TestConnectionVerbs(t *testing.T) {
 	}{
 		{"device_log", "device log meter", map[string][]answer{"GET /v1/connections": ok(both)}},
 		{"device_log_none", "device log meter", map[string][]answer{"GET /v1/connections": ok(client.ConnectionList{Items: []client.Connection{}})}},
+		{"device_log_long", "device log " + strings.Repeat("m", 256) + "-cut", map[string][]answer{"GET /v1/connections": ok(both)}},
 		{"device_log_json", "device log meter --limit 2 -o json", map[string][]answer{"GET /v1/connections": ok(both)}},
 		{"device_route_refused_before", "device route meter", map[string][]answer{
 			"GET /v1/devices/meter/route": ok(route), "GET /v1/connections": ok(client.ConnectionList{Items: []client.Connection{refused}}),
