@@ -38,7 +38,7 @@ var remedies = map[string]string{
 	AlarmStandby:      "Repair the brokers of the cluster, or the network to them; the devices return by themselves.",
 
 	AlarmApplicationLeg:   "Repair the broker or the application's rights there; turnout application show has the cause.",
-	AlarmApplicationOrder: "Check whether the application took an old message for the latest one; keep it connected during moves.",
+	AlarmApplicationOrder: "Check whether the application took an old message for the latest one; a move or failover can reorder them.",
 	AlarmApplicationAway:  "Start the application, or remove it with turnout application remove.",
 	AlarmApplicationReach: "Add the cluster to the clusters of the application's listener, or bring the devices back.",
 	AlarmRemovedNode:      "Stop the removed broker, or close the devices' connections with turnout session close; they then reconnect.",
@@ -48,7 +48,7 @@ var remedies = map[string]string{
 	AlarmApplicationDropped: "Apply the remedy that the alarm names, then send the messages again; turnout application list has all drops.",
 
 	AlarmShareMember:  "Repair the broker or its access rules; turnout topic show has the cause for each member.",
-	AlarmShareLoss:    "Send the lost messages again, except retained values of groups; turnout topic show counts them and names the cause.",
+	AlarmShareLoss:    "Remove the cause that turnout topic show names, and send the lost messages again.",
 	AlarmShareStopped: "Remove the topic from your bridge between the brokers, then run turnout topic share again.",
 
 	AlarmRegistry: "Check that the registry runs, and that this gateway has registry.secret_file and may reach its address.",
