@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -21,6 +22,8 @@ func (p *pendingConn) handOver() {
 	place := Place{Cluster: p.decision.Cluster.ID, Node: u.node.ID}
 	if p.decision.Binds(u.node) {
 		p.recordBinding(place)
+	} else if home := p.decision.FirstHome(); home != 0 {
+		p.recordBinding(Place{Cluster: cmp.Or(p.decision.Instead, p.decision.Cluster).ID, Node: home})
 	} else if p.decision.Confirm {
 		g.seen.enqueue(p.key)
 	}
@@ -66,7 +69,7 @@ func (p *pendingConn) handOver() {
 	ls.sessionBegan(s)
 }
 
-// recordBinding queues the binding of a device that its home node accepted, if the limits on new devices allow it.
+// recordBinding queues the binding of an accepted device to its home node, if the limits on new devices allow it.
 func (p *pendingConn) recordBinding(at Place) {
 	if p.mayRecord() {
 		p.g.writerOf(&p.decision).add(p.g.newRecord(p.key, p.tenant, at))
@@ -79,7 +82,8 @@ func (p *pendingConn) mayRecord() bool {
 	if !p.decision.Places() {
 		return true
 	}
-	reached := g.newDevices.Admit(p.ls.loop.Now(), p.decision.Cluster, p.deviceAddr().Addr(), uint32(p.listener.cfg.NewDevicesPerSource))
+	own := cmp.Or(p.decision.Instead, p.decision.Cluster)
+	reached := g.newDevices.Admit(p.ls.loop.Now(), own, p.deviceAddr().Addr(), uint32(p.listener.cfg.NewDevicesPerSource))
 	if reached != "" {
 		g.metrics.bindings.WithLabelValues(string(reached)).Inc()
 	}

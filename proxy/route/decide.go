@@ -81,6 +81,7 @@ type Decision struct {
 	owner  *fsm.Node  // the node of the rule, or the first one on the ring that may be the home of devices
 	home   *fsm.Node  // see Home
 	claim  fsm.NodeID // see Claims
+	first  fsm.NodeID // see FirstHome
 
 	candidates [MaxCandidates]*fsm.Node
 	count      int
@@ -132,7 +133,8 @@ func Decide(v *View, req *Request, health Health, limit int) (d Decision) {
 		d.candidates[0], d.count, d.home = pin, 1, pin
 		return d
 	}
-	if d.Instead != nil { // nothing is recorded, and every node is the same to the device
+	d.first = v.chooseFirstHome(req, &c)
+	if d.Instead != nil { // the standby is not recorded, and every node is the same to the device
 		d.NodeBy = ByRing
 		d.orderNodes(cv, nil, nil, req.Hash, health, max(1, min(limit, MaxCandidates)))
 		if d.count == 0 {
@@ -187,7 +189,7 @@ func (v *View) chooseCluster(req *Request) choice {
 	c := v.chooseOwnCluster(req)
 	if c.cluster != nil && c.cluster.cluster.OnStandby && !(req.Device.PinStrict && req.Device.Pin != 0) {
 		if standby := v.standbyOf(c.cluster.cluster); standby != nil {
-			c.instead, c.cluster, c.node = c.cluster.cluster, standby, nil
+			c.instead, c.cluster = c.cluster.cluster, standby
 		}
 	}
 	return c

@@ -17,6 +17,27 @@ func homes(c *fsm.Cluster, dev *fsm.Device) (pin, binding *fsm.Node) {
 // to the device.
 func (d *Decision) Home() *fsm.Node { return d.home }
 
+// FirstHome returns the node at which a new device must be recorded although a fallback or a standby has accepted it,
+// or 0. Without a record, its session would not follow it home.
+func (d *Decision) FirstHome() fsm.NodeID { return d.first }
+
+func (v *View) chooseFirstHome(req *Request, c *choice) fsm.NodeID {
+	own := c.cluster
+	if c.instead != nil {
+		own = v.clusters[c.instead.ID]
+	}
+	if spec := &own.cluster.Spec; req.Device.Cluster != 0 || !req.Keyed || req.recordFull || !spec.CarrySessions || spec.NotSticky {
+		return 0
+	}
+	if c.node != nil && c.node.Address != "" && !c.node.Leaving() {
+		return c.node.ID
+	}
+	if n := own.owner(req.Hash); n != nil {
+		return n.ID
+	}
+	return 0
+}
+
 // Home returns the node on which a device that is connected to a cluster belongs; nil if it may stay where it is. fellBack says that the device could
 // not connect to its home. Without that, the ring says nothing about a session: it may have changed since.
 func (v *View) Home(cluster fsm.ClusterID, dev *fsm.Device, hash uint64, fellBack bool) *fsm.Node {
