@@ -148,7 +148,9 @@ func (sh *Share) spread(c *crossing) {
 
 // isHopeless reports whether new messages no longer wait for a member.
 func (sh *Share) isHopeless(l *leg) bool {
-	return sh.members[l].late && (sh.lateBytes >= maxLateBytes || sh.isLongDown(l.place))
+	// A leg that two gateways have just fought over counts as down since then, although it has worked in between.
+	m := sh.members[l]
+	return m.late && (sh.lateBytes >= maxLateBytes || sh.isLongDown(l.place) && time.Since(m.moved) > sh.srv.timers.hold)
 }
 
 // addCopy puts a copy into a lane. Without a target, the lane is that of a device.
@@ -222,7 +224,8 @@ func (sh *Share) aimAtDevice(key fsm.DeviceKey, m *message, places []fsm.Leg) (l
 	older, repeats := sh.listOlderShares(t, c), false
 	// A device that is just arriving at the origin may have subscribed too late. It still fetches its former session,
 	// which keeps the order. If that broker stays down, the origin gets the message again.
-	if slices.Contains(places, c.origin.place) {
+	// With QoS 0, a device that is still connecting may miss a message, and must not get it twice.
+	if m.QoS > 0 && slices.Contains(places, c.origin.place) {
 		if former, needed := sh.findFormerPlace(t, key, c); needed {
 			l := sh.findLeg(former)
 			if l == nil || l.link == nil && (sh.isHopeless(l) || time.Until(m.deadline) < sh.srv.timers.hold/10) {

@@ -47,7 +47,7 @@ type member struct {
 	listsSlowly    bool                // its first value has come late
 	storeRate      *rate.Limiter       // of the retained copies that every broker stores
 	unsure         time.Time           // when it may have missed a value without a sign; zero once that has led to a comparison
-	left           time.Time           // when its last outage began; zero if it has had none
+	left           time.Time           // when the outage before this link began; zero without one
 	fillProblem    string
 	warning        string
 
@@ -96,10 +96,10 @@ func (sh *Share) noteLink(k *link) {
 	if m == nil {
 		return
 	}
-	m.late, m.progress, m.moved, m.inRow, m.queued, m.proofs = false, 0, time.Now(), 0, 0, 0
-	if k.leg.tried {
-		m.left = k.leg.since
+	if m.left = (time.Time{}); k.leg.tried && (m.late || !k.leg.isFlapping()) { // a fight with another gateway is no outage
+		m.left = m.moved
 	}
+	m.late, m.progress, m.moved, m.inRow, m.queued, m.proofs = false, 0, time.Now(), 0, 0, 0
 	// A broker queues nothing with QoS 0, and after a crash it returns with the session and the values of its last save.
 	m.doubted, m.partial, m.onlyReceives = true, false, k.version != mqtt.V5
 	if m.setbacks++; m.joined && !k.sessionPresent {

@@ -97,6 +97,8 @@ func TestOnlyTheTablesEndTheCopiesForAnOldSession(t *testing.T) {
 		w.east.link().publish(1, "devices/e/inbox", "first")
 		w.west.link().acknowledge(w.west.link().expectMessage("first").ID)
 		w.east.link().expectAck(mqtt.PUBACK, 1, 0)
+		w.east.link().send(&packet.Publish{Topic: []byte("devices/e/inbox"), Payload: []byte("at most once")})
+		w.west.link().expectSilence()
 		w.Write(&fsm.NoteSessions{Changes: []fsm.SessionChange{{Owner: arrival.Owner, At: arrival.At, Crossed: true}}})
 		w.east.link().publish(2, "devices/e/inbox", "second")
 		w.east.link().expectAck(mqtt.PUBACK, 2, 0)
@@ -148,6 +150,25 @@ func TestFrozenMemberDoesNotFillTheWindow(t *testing.T) {
 		wantEqual(t, "missed by west", findMember(sh, "west").Missed, 0)
 		stored, _ := w.Topology().SharedTopic("groups/#").Member(findMember(sh, "north").Leg)
 		wantEqual(t, "count for the next gateway", stored.Missed, window)
+	})
+}
+
+func TestShortOutageAfterAFightLosesNothing(t *testing.T) {
+	runShare(t, "groups/#", func(t *testing.T, w *world, _ *Share, north *broker) {
+		origin, listener := w.east.link(), north.link()
+		for range 8 { // another gateway keeps taking the session
+			w.west.behave(behaviour{down: true})
+			w.west.behave(behaviour{})
+			pass(2 * time.Second)
+		}
+		w.west.behave(behaviour{down: true})
+		pass(2 * time.Second)
+		origin.publish(1, "groups/hall", "on")
+		listener.acknowledge(listener.expectMessage("on").ID)
+		before := len(w.west.listLinks())
+		w.west.behave(behaviour{})
+		pass(2 * time.Second)
+		w.west.listLinks()[before].expectMessage("on")
 	})
 }
 
