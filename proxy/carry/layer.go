@@ -22,6 +22,7 @@ type layer struct {
 	connack    []byte // until the device gets it
 	fromTarget splitter
 	target     feed
+	overlap    overlap
 	received   int   // messages of the target
 	paused     bool  // the target was not read to the end
 	err        error // why the stream to the device ends
@@ -46,7 +47,8 @@ func newLayer(t *transfer, conn *event.Conn, connack []byte) *layer {
 	}
 	l.target.send = func(b []byte) { l.toTarget = append(l.toTarget, b...) }
 	l.feeds = append(l.feeds, &l.target)
-	l.order, l.skips = l.feeds, l.skipOvertaken
+	l.order = l.feeds
+	l.skips = func(f *feed, p piece) bool { return l.skipOverlap(f, p) || l.skipOvertaken(f, p) }
 	conn.Wrap(l)
 	return l
 }
@@ -120,6 +122,7 @@ func (l *layer) routeFromTarget(p piece) {
 	}
 	if p.kind != 0 {
 		l.hiding = p.kind == mqtt.PUBLISH && l.hideMessage(p)
+		l.noteOverlap(p)
 	}
 	switch {
 	case l.hiding:
