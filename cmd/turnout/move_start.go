@@ -130,7 +130,10 @@ The move stops itself if devices do not arrive: see "turnout move --help".`,
 			return usageError("--to must name the cluster that the devices go to")
 		case spec.From == "" && keys == "":
 			return usageError("needs --from with the cluster that the devices are in, or --keys with a list of them")
+		case changed("keys") && keys == "":
+			return usageError("--keys must name a file; leave it out to move all devices")
 		}
+		a.warnOfEmptyConditions(c, "prefix", "pattern", "from-node")
 		if changed("percent") {
 			var err error
 			if spec.Percent, err = parsePercent(percent); err != nil {

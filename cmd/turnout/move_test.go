@@ -65,6 +65,8 @@ func TestMoveVerbs(t *testing.T) {
 		{"move_nobody", "start --to east", nil},
 		{"move_rate_0", "start --from west --to east --rate 0", nil},
 		{"move_percent_0", "start --from west --to east --percent 0", nil},
+		{"move_empty_keys", "start --from west --to east --keys=", nil},
+		{"move_empty_prefix", "start --from west --to east --prefix= --rate 0", nil},
 		{"move_bad_wave", "start --from west --to east --wave 10m", nil},
 		{"move_list", "list", map[string][]answer{"GET /v1/moves": ok(client.MoveList{Items: []client.Move{stopped, done}})}},
 		{"move_show", "show 7", map[string][]answer{get: ok(done), "GET /v1/moves/7/missing": ok(client.MissingDevices{More: true, Items: []client.MissingDevice{{Key: "pump\x1b1", Last: "not authorized"}, {Key: "pump-2"}}})}},

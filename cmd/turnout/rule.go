@@ -139,6 +139,7 @@ func (a *app) ruleAdd() *cobra.Command {
 		case r.Match == client.RuleMatch{}:
 			return usageError("says nothing about the devices; --client-id '*' means all of them")
 		}
+		a.warnOfEmptyConditions(c, "client-id", "username", "key", "certificate-cn", "server-name", "listener", "source")
 		return a.putRule(ctx, cl, w, place, args[0], r, "added")
 	})
 }
