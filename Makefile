@@ -195,7 +195,7 @@ compare: build ## the table of docs/development/benchmarks.md, beside HAProxy: a
 	$(GO) run $(APART) ./test/compare -quick=$(if $(filter quick,$(COMPARE)),true,false) $(COMPAREFLAGS)
 
 .PHONY: scale scale-real scale-simulated scale-programs
-SCALE = test/apart build/scale
+SCALE = APART_CAPS=+sys_nice test/apart build/scale
 
 scale: ## 180,000 real and 3 million simulated sessions, about 11 minutes and 12 GB (docs/development/benchmarks.md)
 	$(MAKE) --no-print-directory --keep-going --jobs 1 scale-real scale-simulated

@@ -106,6 +106,9 @@ func (c *crowd) noteReport(link *agent.Link, m agent.Message) {
 	case agent.Will:
 		t.wills++
 	default:
+		if c.favour && m.Kind != agent.Stall && c.agents[link].Port != c.backends[0].port {
+			return
+		}
 		t.longest[m.Kind] = max(t.longest[m.Kind], time.Duration(m.Value)*time.Microsecond)
 	}
 }

@@ -37,6 +37,7 @@ func runSleeper(driver string) error {
 			return nil
 		default:
 			link.Send(agent.Stall, 0, uint32(measureOversleep().Microseconds()))
+			time.Sleep(time.Millisecond) // lets the link's timer run
 		}
 	}
 }

@@ -145,8 +145,12 @@ func (s *stand) startProcess(name string, o harness.ProcessOptions) error {
 // startGateways starts those from first to before end, and gives them devices once they are ready.
 func (s *stand) startGateways(ctx context.Context, first, end int) error {
 	for i := first; i < end; i++ {
+		command := []string{s.program, "serve", "--config", s.pathOf("gw-", i, ".yaml")}
+		if s.favour && i == 0 { // unlike nice, renice fails if it lacks the right
+			command = append([]string{"/bin/sh", "-c", `renice -n -20 -p $$ && exec "$@"`, "sh"}, command...)
+		}
 		err := s.startProcess(fmt.Sprint("gw-", i), harness.ProcessOptions{
-			Path: s.program, Args: []string{"serve", "--config", s.pathOf("gw-", i, ".yaml")},
+			Path: command[0], Args: command[1:],
 			Env: []string{
 				"SCALE_DRIVER=" + s.pathOf("driver"), fmt.Sprint("SCALE_PORT=", s.crowd.backends[i].port),
 				fmt.Sprint("SCALE_SIMULATED=", s.simulated),
