@@ -157,8 +157,8 @@ func (s *stopCheck) reportAwaited(devices *awaited, wait, connect string) {
 		after: "wait there, with any queued messages",
 	}, devices.waiting)
 	s.report.add(ofDevices(sessionsUnplaced, "may have a session at any node of the cluster, because no gateway knows which",
-		connect+"; a device that is new has no session"), devices.unplaced)
-	s.report.add(ofDevices(sessionsUnrecorded, "connected there last, and may have a session or retained messages there", wait),
+		connect+"; a device that is new has no session, so it is no reason to wait"), devices.unplaced)
+	s.report.add(ofDevices(sessionsUnrecorded, "may have a session or retained messages there", wait),
 		devices.unrecorded)
 	s.report.add(ofDevices(retainedWaiting, "connected there last, and may have retained messages there", wait),
 		devices.retained)
