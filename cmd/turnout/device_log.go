@@ -10,11 +10,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/turnout-mqtt/turnout/api/client"
-	"github.com/turnout-mqtt/turnout/fsm"
 )
 
 // followPause is the time between two questions of --follow.
 const followPause = time.Second
+
+// loggedIDBytes is how much of a client identifier the gateways keep.
+const loggedIDBytes = 256
 
 func (a *app) deviceLog() *cobra.Command {
 	var follow bool
@@ -30,7 +32,7 @@ first 256 bytes share one log.`,
 	c.Flags().BoolVar(&follow, "follow", false, "go on and print what happens, until Ctrl-C")
 	limits := addLimitFlags(c, "lines", usualLimit)
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
-		q := client.ConnectionQuery{Device: args[0][:min(len(args[0]), fsm.MaxKeyBytes)], Limit: mostConnections(limits)}
+		q := client.ConnectionQuery{Device: args[0][:min(len(args[0]), loggedIDBytes)], Limit: mostConnections(limits)}
 		list, err := listConnections(ctx, cl, q, limits)
 		if err != nil {
 			return err
