@@ -37,6 +37,7 @@ func (p *pendingConn) refuse(reason result) {
 
 // refuseWith sends a last packet to the device and ends the connection. An empty packet ends it without an answer.
 func (p *pendingConn) refuseWith(packet []byte, res result) {
+	p.settleLimits(res) // first, because the device may reconnect to another event loop as soon as it has the answer
 	if len(packet) == 0 || p.dev.Write(packet) != nil {
 		p.finish(res)
 		return
