@@ -72,6 +72,8 @@ type Options struct {
 	Assessor Assessor
 	// ClusterChecker may be nil: then a check finds nothing that the tables do not refuse.
 	ClusterChecker ClusterChecker
+	// DiscoveryWait is how long a request that adds a cluster waits for the cluster's first nodes. 0: not at all.
+	DiscoveryWait time.Duration
 	// Adopter may be nil: then no cluster can be adopted.
 	Adopter Adopter
 	// Inviter may be nil: then there are no invites. If it is an InviteManager, they can be listed and revoked.

@@ -60,17 +60,34 @@ func (a *API) putCluster(ctx context.Context, in *putClusterInput) (*answer[clie
 	}
 	name, revision := fsm.ClusterName(in.Cluster), knownRevision[client.ClusterSpec](ctx, in.RevisionParams)
 	in.Body.Driver, _ = a.chooseDriver(ctx, name, in.Body, revision)
-	warning := warnOfCertificate(a.tables.Topology().Cluster(name), in.Body.TLS)
+	before := a.tables.Topology().Cluster(name)
+	warning := warnOfCertificate(before, in.Body.TLS)
 	out, err := a.writeMerged(ctx, mergedWrite{
 		version: func(topo *fsm.Topology) uint64 { return clusterVersion(topo, name) },
 		command: func(topo *fsm.Topology, ifVersion *uint64) fsm.Command {
 			return &fsm.PutCluster{Name: name, Spec: mergeSpec(topo, name, in.Body, revision), IfVersion: ifVersion}
 		},
 	}, in.ChangeParams, want)
-	if err == nil {
-		out.Body.Warning = warning
+	if err != nil {
+		return nil, err
 	}
-	return out, err
+	if before == nil {
+		a.awaitFirstNodes(ctx, name)
+	}
+	out.Body.Warning = warning
+	return out, nil
+}
+
+// awaitFirstNodes waits for the first result of discovery in a new cluster. Until then, its devices are refused.
+func (a *API) awaitFirstNodes(ctx context.Context, name fsm.ClusterName) {
+	ctx, cancel := context.WithTimeout(ctx, a.opts.DiscoveryWait)
+	defer cancel()
+	var err error
+	for topo := a.tables.Topology(); err == nil; topo, err = a.tables.WaitTopology(ctx, topo) {
+		if c := topo.Cluster(name); c == nil || len(c.Nodes) > 0 || c.Trouble != "" {
+			return
+		}
+	}
 }
 
 // clusterVersion returns 0 for a cluster that does not exist.

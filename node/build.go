@@ -203,6 +203,7 @@ func (n *Node) buildAPI(o Options, mux rpc.Mux) (err error) {
 		Upgrader: fleet.Upgrader{Asker: n.peer}, Applications: &n.applications, Commander: n.commands, Moves: n.moves,
 
 		Assessor: n.assessor, Adopter: n.newAdopter(), ClusterChecker: checker{upstream.NewChecker(n.guard), n.newTrial()},
+		DiscoveryWait:  2 * time.Second,
 		ShareTrial:     shareTrial{n.newTrial()},
 		Tracer:         tracing.New(&rpc.Gateways{Tables: n.tables, Asker: n.peer}, n.gateway.Traces(), mux),
 		AlarmHistory:   n.history,

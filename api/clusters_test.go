@@ -1,0 +1,40 @@
+package api_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/api"
+	"github.com/turnout-mqtt/turnout/api/client"
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/test/harness/await"
+	"github.com/turnout-mqtt/turnout/test/harness/tables"
+)
+
+func TestNewClusterWaitsForDiscovery(t *testing.T) {
+	g := newRig(t, func(o *api.Options) { o.DiscoveryWait = time.Hour })
+	c := g.client(t, "")
+	spec := client.ClusterSpec{Driver: "static", Addresses: map[string]string{"a": "127.0.0.1:1"}}
+	for name, result := range map[fsm.ClusterName]fsm.Command{
+		"found":  &fsm.UpdateNodes{Cluster: "found", Upsert: []fsm.NodeChange{tables.Up("a", "127.0.0.1:1")}},
+		"failed": &fsm.NoteDiscovery{Cluster: "failed", Trouble: "polls fail"},
+	} {
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		t.Cleanup(cancel)
+		answered := make(chan error, 1)
+		go func() {
+			_, err := c.PutCluster(ctx, string(name), spec, client.WriteOptions{})
+			answered <- err
+		}()
+		await.True(t, "the cluster", func() bool { return g.tables.Topology().Cluster(name) != nil })
+		select {
+		case err := <-answered:
+			t.Fatalf("%s: answered before discovery, with error %v", name, err)
+		case <-time.After(50 * time.Millisecond):
+		}
+		if g.must(t, result); <-answered != nil {
+			t.Errorf("%s: no answer after discovery", name)
+		}
+	}
+}
