@@ -23,11 +23,13 @@ func PortRange() (low, high uint16) {
 	return low, high
 }
 
-// Sizes and offsets of inet_diag_req_v2 and inet_diag_msg (linux/inet_diag.h).
+// The message type, and sizes and offsets of inet_diag_req and inet_diag_msg (linux/inet_diag.h).
 const (
-	diagRequestSize = unix.SizeofNlMsghdr + 56
+	diagGetTCP      = 18 // TCPDIAG_GETSOCK
+	diagRequestSize = unix.SizeofNlMsghdr + 60
+	diagStates      = 52 // in the request
 	diagAnswerSize  = 72
-	diagSockID      = 4 // in the answer: source port, destination port, source address, destination address
+	diagSockID      = 4 // in both: source port, destination port, source address, destination address
 )
 
 // connectionsTo counts the connections from local ports of a range to these ports, those in TIME_WAIT included
@@ -57,26 +59,24 @@ func connectionsTo(ports []uint16, low, high uint16) (map[portPair]int, error) {
 		dest, _ := netip.AddrFromSlice(b[diagSockID+20:][:size])
 		used[portPair{source.Unmap(), netip.AddrPortFrom(dest.Unmap(), to)}]++
 	}
-	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
-		if err := listConnections(fd, family, ports, count); err != nil {
-			return nil, err
-		}
+	if err := listConnections(fd, ports, count); err != nil {
+		return nil, err
 	}
 	return used, nil
 }
 
-// listConnections calls f with the inet_diag_msg of each TCP connection of a family. Where there is one destination
-// port, the kernel sends no others.
-func listConnections(fd int, family byte, ports []uint16, f func([]byte)) error {
+// listConnections calls f with the inet_diag_msg of each TCP connection. Where there is one destination port, the
+// kernel sends no others. Each request walks the kernel's whole hash table, even an empty one. So this is the older
+// request, which covers IPv4 and IPv6 in one walk.
+func listConnections(fd int, ports []uint16, f func([]byte)) error {
 	request := make([]byte, diagRequestSize)
 	binary.NativeEndian.PutUint32(request, diagRequestSize)
-	binary.NativeEndian.PutUint16(request[4:], unix.SOCK_DIAG_BY_FAMILY)
+	binary.NativeEndian.PutUint16(request[4:], diagGetTCP)
 	binary.NativeEndian.PutUint16(request[6:], unix.NLM_F_REQUEST|unix.NLM_F_DUMP)
 	body := request[unix.SizeofNlMsghdr:]
-	body[0], body[1] = family, unix.IPPROTO_TCP
-	binary.NativeEndian.PutUint32(body[4:], ^uint32(1<<unix.BPF_TCP_LISTEN))
+	binary.NativeEndian.PutUint32(body[diagStates:], ^uint32(1<<unix.BPF_TCP_LISTEN))
 	if len(ports) == 1 {
-		binary.BigEndian.PutUint16(body[10:], ports[0])
+		binary.BigEndian.PutUint16(body[diagSockID+2:], ports[0])
 	}
 	if err := unix.Sendto(fd, request, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return os.NewSyscallError("sendto", err)
