@@ -27,6 +27,8 @@ const (
 	portsShort = 0.8
 	// portsRefusedFor is how long a dial without a free port counts as a shortage.
 	portsRefusedFor = time.Minute
+	// portsDrift is the share of the source ports by which a count may be off before it is repeated.
+	portsDrift = 0.005
 )
 
 // portPair is an address of this gateway and one of a broker node.
@@ -35,10 +37,44 @@ type portPair struct {
 	to   netip.AddrPort
 }
 
+// tcpTotals covers all processes of the network namespace. It is much cheaper to read than the list of connections.
+type tcpTotals struct {
+	opened  int64 // connections ever dialled or accepted
+	sockets int64 // that exist now, including those in TIME_WAIT; 0: the totals are unknown
+}
+
+// countInputs is what a count of source ports depends on.
+type countInputs struct {
+	topo      *fsm.Topology
+	low, high uint16
+	totals    tcpTotals
+}
+
+func (in countInputs) rangeSize() int { return int(in.high) - int(in.low) + 1 }
+
+// needsRecount reports whether the share that the last count found may be off by portsDrift, or may be a shortage now.
+func (in countInputs) needsRecount(last countInputs, share float64) bool {
+	if in.topo != last.topo || in.low != last.low || in.high != last.high {
+		return true
+	}
+	opened := in.totals.opened - last.totals.opened
+	if in.totals.sockets == 0 || last.totals.sockets == 0 || opened < 0 {
+		return true
+	}
+	closed := last.totals.sockets + opened - in.totals.sockets
+	return share+portsDrift >= portsShort || float64(max(opened, closed)) >= portsDrift*float64(in.rangeSize())
+}
+
 // SourcePorts keeps how many source ports are in use. Event loops call NoteDialError, one goroutine calls Check.
 type SourcePorts struct {
 	lastRefused atomic.Int64  // Unix time of the last dial without a free port, in nanoseconds; 0: none
 	share       atomic.Uint64 // bits of the largest share in use
+	counted     *portCount    // the last count; nil if it failed
+}
+
+type portCount struct {
+	inputs countInputs
+	used   map[portPair]int
 }
 
 // NoteDialError notes that a dial failed. It only looks at errors about ports.
@@ -52,12 +88,23 @@ func (p *SourcePorts) NoteDialError(err error, now time.Time) {
 func (p *SourcePorts) InUse() float64 { return math.Float64frombits(p.share.Load()) }
 
 // Check counts the source ports in use and describes a shortage, "" for none. It reads the kernel's list of
-// connections, which takes milliseconds. With an error, and outside Linux, it only knows of dials that found no port.
+// connections, which takes milliseconds, unless hardly any were opened or closed since the last count. With an error,
+// and outside Linux, it only knows of dials that found no port.
 func (p *SourcePorts) Check(topo *fsm.Topology, now time.Time) (shortage string, err error) {
 	low, high := PortRange()
-	used, err := connectionsTo(nodePorts(topo), low, high)
-	maps.DeleteFunc(used, func(pair portPair, _ int) bool { return !mayBeNode(topo, pair.to) })
-	return p.describeShortage(used, int(high)-int(low)+1, now), err
+	return p.checkInputs(countInputs{topo, low, high, readTCPTotals()}, now)
+}
+
+func (p *SourcePorts) checkInputs(in countInputs, now time.Time) (shortage string, err error) {
+	if p.counted != nil && !in.needsRecount(p.counted.inputs, p.InUse()) {
+		return p.describeShortage(p.counted.used, in.rangeSize(), now), nil
+	}
+	used, err := connectionsTo(nodePorts(in.topo), in.low, in.high)
+	maps.DeleteFunc(used, func(pair portPair, _ int) bool { return !mayBeNode(in.topo, pair.to) })
+	if p.counted = nil; err == nil {
+		p.counted = &portCount{in, used}
+	}
+	return p.describeShortage(used, in.rangeSize(), now), err
 }
 
 // nodePorts returns the ports of all broker nodes, sorted.

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -104,4 +105,28 @@ func listConnections(fd int, ports []uint16, f func([]byte)) error {
 			}
 		}
 	}
+}
+
+// readTCPTotals returns the zero value if the kernel does not provide the totals.
+func readTCPTotals() tcpTotals {
+	snmp, _ := os.ReadFile("/proc/net/snmp") // parseTCPTotals notices what is missing
+	sockstat, _ := os.ReadFile("/proc/net/sockstat")
+	sockstat6, _ := os.ReadFile("/proc/net/sockstat6")
+	return parseTCPTotals(string(snmp), string(sockstat), string(sockstat6))
+}
+
+func parseTCPTotals(snmp, sockstat, sockstat6 string) tcpTotals {
+	scanLine := func(text, label, format string, into ...any) bool {
+		_, line, _ := strings.Cut(text, label)
+		_, err := fmt.Sscanf(line, format, into...)
+		return err == nil
+	}
+	var dialled, accepted, ipv4, ipv6, timeWait, other int64
+	_, snmp, _ = strings.Cut(snmp, "Tcp: RtoAlgorithm RtoMin RtoMax MaxConn ActiveOpens PassiveOpens ")
+	if !scanLine(snmp, "Tcp: ", "%d %d %d %d %d %d", &other, &other, &other, &other, &dialled, &accepted) ||
+		!scanLine(sockstat, "TCP: ", "inuse %d orphan %d tw %d", &ipv4, &other, &timeWait) {
+		return tcpTotals{}
+	}
+	scanLine(sockstat6, "TCP6: ", "inuse %d", &ipv6) // a kernel without IPv6 has no such file
+	return tcpTotals{opened: dialled + accepted, sockets: ipv4 + ipv6 + timeWait}
 }
