@@ -125,6 +125,7 @@ type Group struct {
 
 	hasSpare         atomic.Bool // see adjustProcessors
 	recentHandshakes atomic.Int64
+	resumeAdjusting  atomic.Pointer[chan struct{}] // set while all loops are idle; see waitForRound
 
 	mu        sync.Mutex // guards the two below; nothing of ours is locked under it
 	listeners map[*Listener]struct{}

@@ -24,7 +24,7 @@ func newPoller(portable bool) (*poller, error) {
 
 // wait waits for events, for l.wake, or for d to pass; a negative d does not pass.
 func (p *poller) wait(l *Loop, d time.Duration) {
-	l.recentRounds.Add(1)
+	l.countRound()
 	switch {
 	case p.ep == nil:
 	case l.group.hasSpare.Load():

@@ -36,6 +36,27 @@ func (g *Group) adjustProcessors() {
 			rounds += l.recentRounds.Swap(0)
 		}
 		g.setSpareProcessor(needsSpareProcessor(rounds, g.recentHandshakes.Swap(0)))
+		if rounds == 0 {
+			g.waitForRound()
+		}
+	}
+}
+
+// waitForRound returns when a loop has made a round, or the group closes.
+func (g *Group) waitForRound() {
+	resume := make(chan struct{})
+	g.resumeAdjusting.Store(&resume)
+	select {
+	case <-resume:
+	case <-g.servers.closed:
+	}
+}
+
+// countRound records a round for adjustProcessors, and wakes it if it waits for one.
+func (l *Loop) countRound() {
+	l.recentRounds.Add(1)
+	if resume := l.group.resumeAdjusting.Load(); resume != nil && l.group.resumeAdjusting.CompareAndSwap(resume, nil) {
+		close(*resume)
 	}
 }
 

@@ -36,3 +36,25 @@ func checkSpareProcessors(t *testing.T, before, most int) {
 		t.Error("Close leaves the spare processor")
 	}
 }
+
+func TestSpareProcessorComesAfterIdling(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	g, err := New(Options{SpareProcessor: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer g.Close() // must end the wait for a round
+	isIdle := func() bool { return g.resumeAdjusting.Load() != nil && !g.hasSpare.Load() }
+	eventually(t, "the group to be idle", isIdle)
+	var stop atomic.Bool
+	var spin func()
+	spin = func() {
+		if !stop.Load() {
+			g.loops[0].Post(spin)
+		}
+	}
+	spin()
+	eventually(t, "the spare processor", g.hasSpare.Load)
+	stop.Store(true)
+	eventually(t, "the group to be idle again", isIdle)
+}
