@@ -15,6 +15,9 @@ func (m *membership) rejoin() {
 			if m.ctx.Err() != nil {
 				return
 			}
+			if address == m.gossip.Address() && m.raft.Load() != nil { // the seeds often include this gateway
+				continue
+			}
 			result := resultOK
 			if err := m.gossip.Join(address); err != nil {
 				m.logger.Debug("gossip join", "address", address, "error", err)
