@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/proxy/session"
 )
 
@@ -150,7 +151,7 @@ func startOutbox(ctx context.Context, conn net.Conn, running *sync.WaitGroup) *o
 	return o
 }
 
-// add queues a message that leaves with the next flush, or after lazyWait.
+// add queues a message that leaves with the next flush, or within lazyWait.
 func (o *outbox) add(m message) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -170,7 +171,7 @@ func (o *outbox) writeQueued(ctx context.Context, conn net.Conn) {
 	defer o.close()
 	lazy := time.NewTimer(lazyWait)
 	defer lazy.Stop()
-	for ; ; lazy.Reset(lazyWait) {
+	for ; ; lazy.Reset(sleep.UntilRound(lazyWait - time.Second/2)) { // rounding adds at most half a second
 		select {
 		case <-ctx.Done():
 			return

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
+	"github.com/turnout-mqtt/turnout/node/internal/sleep"
 	"github.com/turnout-mqtt/turnout/node/peer"
 	"github.com/turnout-mqtt/turnout/node/peer/durable"
 )
@@ -56,7 +57,7 @@ func (r *Recorder) KeepSaved(ctx context.Context) {
 	saved := map[int]int64{}
 	for {
 		select {
-		case <-time.After(savePause):
+		case <-time.After(sleep.UntilRound(savePause)):
 			r.saveJournals(saved, false)
 		case done := <-r.flushes:
 			r.saveJournals(saved, true)
