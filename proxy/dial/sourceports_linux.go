@@ -90,21 +90,32 @@ func listConnections(fd int, ports []uint16, f func([]byte)) error {
 		if err != nil {
 			return os.NewSyscallError("recvfrom", err)
 		}
-		messages, err := syscall.ParseNetlinkMessage(buffer[:n])
-		if err != nil {
-			return fmt.Errorf("list connections: %w", err)
-		}
-		for _, m := range messages {
-			switch {
-			case m.Header.Type == unix.NLMSG_DONE:
-				return nil
-			case m.Header.Type == unix.NLMSG_ERROR && len(m.Data) >= 4:
-				return os.NewSyscallError("sock_diag", syscall.Errno(-int32(binary.NativeEndian.Uint32(m.Data))))
-			case len(m.Data) >= diagAnswerSize:
-				f(m.Data)
-			}
+		if done, err := walkMessages(buffer[:n], f); done || err != nil {
+			return err
 		}
 	}
+}
+
+// walkMessages calls f for each connection in a netlink datagram, and reports whether the list ends there. Unlike
+// syscall.ParseNetlinkMessage, it allocates nothing.
+func walkMessages(b []byte, f func([]byte)) (done bool, err error) {
+	for len(b) >= unix.SizeofNlMsghdr {
+		size, kind := int(binary.NativeEndian.Uint32(b)), binary.NativeEndian.Uint16(b[4:])
+		if size < unix.SizeofNlMsghdr || size > len(b) {
+			return false, fmt.Errorf("list connections: %w", unix.EBADMSG)
+		}
+		switch data := b[unix.SizeofNlMsghdr:size]; {
+		case kind == unix.NLMSG_DONE:
+			return true, nil
+		case kind == unix.NLMSG_ERROR && len(data) >= 4:
+			return false, os.NewSyscallError("sock_diag", syscall.Errno(-int32(binary.NativeEndian.Uint32(data))))
+		case len(data) >= diagAnswerSize:
+			f(data)
+		}
+		padded := (size + unix.NLMSG_ALIGNTO - 1) &^ (unix.NLMSG_ALIGNTO - 1)
+		b = b[min(padded, len(b)):]
+	}
+	return false, nil
 }
 
 // readTCPTotals returns the zero value if the kernel does not provide the totals.

@@ -1,6 +1,8 @@
 package dial
 
 import (
+	"encoding/binary"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -110,6 +112,33 @@ func TestTCPTotalsAreParsed(t *testing.T) {
 	} {
 		if got := parseTCPTotals(files[0], files[1], files[2]); got != want {
 			t.Errorf("%q: %+v, want %+v", files, got, want)
+		}
+	}
+}
+
+func TestNetlinkMessagesCutAtEveryOffset(t *testing.T) {
+	message := func(kind uint16, data []byte) []byte {
+		header := make([]byte, syscall.SizeofNlMsghdr)
+		binary.NativeEndian.PutUint32(header, uint32(len(header)+len(data)))
+		binary.NativeEndian.PutUint16(header[4:], kind)
+		return slices.Concat(header, data)
+	}
+	connection, padding := message(diagGetTCP, make([]byte, diagAnswerSize+1)), make([]byte, 3)
+	whole := slices.Concat(connection, padding, message(syscall.NLMSG_DONE, nil))
+	for size := range len(whole) + 1 {
+		found := false
+		done, _ := walkMessages(whole[:size], func([]byte) { found = true })
+		if done != (size == len(whole)) || found != (size >= len(connection)) {
+			t.Errorf("%d bytes: done %v, found %v", size, done, found)
+		}
+	}
+	code := -int32(syscall.EPERM)
+	for want, b := range map[error][]byte{
+		syscall.EPERM:   message(syscall.NLMSG_ERROR, binary.NativeEndian.AppendUint32(nil, uint32(code))),
+		syscall.EBADMSG: make([]byte, syscall.SizeofNlMsghdr), // length 0
+	} {
+		if _, err := walkMessages(b, nil); !errors.Is(err, want) {
+			t.Errorf("%v, want %v", err, want)
 		}
 	}
 }
