@@ -44,7 +44,12 @@ burst, and watches an empty listing for two minutes. Retained values can still d
   - Values on the topics of known devices are not filled in; they follow with --carry-sessions. The publisher's broker
     keeps its value even after a newer one from elsewhere, and a device that moves there without carrying finds it.
 
-"turnout topic show" warns of conflicts and missed deletions.`
+If a broker refuses a retained value or a deletion, the gateway sends the present one again, to that broker only. The
+pause grows from two seconds to a minute, or to four times the length of an attempt. It remembers 100,000 topics for
+each broker. When the topic changes gateways, refused deletions and values of known devices are forgotten. A broker
+reports no refusal with QoS 0 or MQTT 3.1.1, so such a value waits for the next comparison.
+
+"turnout topic show" warns of conflicts, refused values and missed deletions.`
 	return c
 }
 

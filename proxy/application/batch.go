@@ -236,6 +236,9 @@ func (k *link) settleTransfer(ack packet.Ack) {
 		if o = k.describeRefusal(o.code); ack.Reason != "" {
 			o.text += fmt.Sprintf(": %.128q", ack.Reason)
 		}
+		if sh := k.session.share; sh != nil {
+			sh.noteRefusedCopy(k.leg, t.message)
+		}
 	}
 	t.settle(o)
 	k.sendWaiting()

@@ -20,6 +20,7 @@ type broker struct {
 	behaviour
 	links    []*peer
 	sessions map[string]map[string]bool // filters by client identifier
+	store    *valueStore                // if set, it answers messages
 }
 
 type behaviour struct {
@@ -109,7 +110,13 @@ func (b *broker) answerPacket(p *peer, r received) (reply []byte, handled bool) 
 		if f.Text == b.denied {
 			f.QoS = mqtt.CodeNotAuthorized
 		}
-		return packet.Ack{Type: t + 1, ID: request.ID, Codes: []byte{f.QoS}}.Append(nil, p.version), true
+		reply = packet.Ack{Type: t + 1, ID: request.ID, Codes: []byte{f.QoS}}.Append(nil, p.version)
+		if b.store != nil && t == mqtt.SUBSCRIBE {
+			reply = b.store.appendValues(reply, f)
+		}
+		return reply, true
+	case t == mqtt.PUBLISH && b.store != nil:
+		return b.store.answerPublish(r), true
 	case t == mqtt.DISCONNECT:
 		p.Close()
 	}

@@ -21,6 +21,7 @@ const maxLateBytes = 4 * queueBytes
 type crossing struct {
 	packet.Publish // without a mark
 	origin         *leg
+	retryFor       *leg // if set, the only member that gets a copy; see refusedValues
 	receipt        receipt
 	mark           mark
 	number         uint64
@@ -32,6 +33,8 @@ type crossing struct {
 }
 
 func (c *crossing) isFinished() bool { return c.open == 0 && !c.parked }
+
+func (c *crossing) isFor(l *leg) bool { return c.retryFor == nil || c.retryFor == l }
 
 // forwardNext takes the oldest message of a leg, unless it has to wait.
 func (sh *Share) forwardNext(l *leg) bool {
@@ -128,6 +131,7 @@ func (sh *Share) spread(c *crossing) {
 	for _, l := range sh.legs {
 		to := sh.members[l]
 		switch {
+		case !c.isFor(l):
 		case l == c.origin:
 			// The value of another writer is about to replace this one at its own broker. So it goes there again, and
 			// all members end with the same value.
@@ -243,7 +247,7 @@ func (sh *Share) aimAtDevice(key fsm.DeviceKey, m *message, places []fsm.Leg) (l
 	}
 	m.target = nil
 	for _, place := range places {
-		if l := sh.findLeg(place); l != nil && (l != c.origin || repeats) && !joinsAny(t, older, place) {
+		if l := sh.findLeg(place); l != nil && c.isFor(l) && (l != c.origin || repeats) && !joinsAny(t, older, place) {
 			if legs = append(legs, l); m.target == nil || l.link == nil {
 				m.target = l
 			}
@@ -297,6 +301,9 @@ func (sh *Share) finishCopy(m *message) {
 			if to.sent++; m.Retain && !to.storeRate.Allow() {
 				to.unsure = time.Now()
 			}
+			if m.Retain {
+				to.refused.noteSent(m)
+			}
 		}
 	}
 	if to := sh.members[m.target]; to != nil && m.Retain && to.values[string(m.Topic)] == m {
@@ -306,6 +313,10 @@ func (sh *Share) finishCopy(m *message) {
 	c.open--
 	switch {
 	case m.failure.reason == "":
+	case c.retryFor != nil: // the first refusal has counted as a miss
+		if m.failure.reason == reasonUnavailable {
+			sh.noteRefusedCopy(c.retryFor, m)
+		}
 	case sh.legsCtx.Err() != nil && !c.released && c.receipt.qos > 0:
 		return // the origin sends it to the next gateway
 	default:

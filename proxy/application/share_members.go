@@ -48,6 +48,7 @@ type member struct {
 	storeRate      *rate.Limiter       // of the retained copies that every broker stores
 	unsure         time.Time           // when it may have missed a value without a sign; zero once that has led to a comparison
 	left           time.Time           // when the outage before this link began; zero without one
+	refused        refusedValues
 	fillProblem    string
 	warning        string
 
@@ -223,9 +224,14 @@ func (sh *Share) saveMembers() {
 func (sh *Share) writeMembers(ctx context.Context) bool {
 	sh.mu.Lock()
 	note := &fsm.NoteSharedTopic{ID: sh.topic.ID, Stop: sh.stopReason}
+	hasSource := slices.ContainsFunc(sh.legs, sh.hasAllValues)
 	for _, l := range sh.legs {
 		if m := sh.members[l]; m.joined || m.Missed > 0 {
-			note.Members = append(note.Members, m.ShareMember)
+			state := m.ShareMember
+			if hasSource && !m.refused.isEmpty() { // the next gateway does not know the topics, so it must fill the member
+				state.Filled, state.Outdated = false, true
+			}
+			note.Members = append(note.Members, state)
 		}
 	}
 	sh.mu.Unlock()
@@ -278,6 +284,8 @@ func (sh *Share) Status() ShareStatus {
 			out.Problem = "it may lack retained values: " + m.fillProblem
 		case !m.Filled && !m.onlyReceives:
 			out.Warning = "it is getting the retained values of the others"
+		case !m.refused.isEmpty():
+			out.Warning = m.refused.describe()
 		case len(m.undecided) > 0:
 			out.Warning = m.describeUndecided()
 		case k.version != mqtt.V5:

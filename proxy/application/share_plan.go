@@ -47,6 +47,7 @@ func (sh *Share) noteValue(from *leg, p *packet.Publish) {
 		time.Since(last.at) < sh.srv.timers.check && sh.srv.opts.Router.DeviceKey(string(p.Topic)) == "" {
 		m.unsure = time.Now()
 	}
+	delete(sh.members[from].refused.topics, string(p.Topic))
 	if sh.touched != nil {
 		sh.touched[string(p.Topic)] = true
 	}

@@ -42,12 +42,18 @@ func (sh *Share) fillMembers() {
 				}
 			}
 		}
+		sh.retryRefusals()
 		sh.mu.Unlock()
 	}
 }
 
 func (sh *Share) isReady(l *leg) bool {
 	return l.link != nil && l.subscribed && !l.retired && !sh.members[l].late && sh.ctx.Err() == nil
+}
+
+func (sh *Share) hasAllValues(l *leg) bool {
+	m := sh.members[l]
+	return m.Filled && !m.Outdated && !m.onlyReceives && m.refused.isEmpty()
 }
 
 // chooseSource returns a connected member that has all values, or nil. If no member has, it appoints one.
@@ -57,6 +63,7 @@ func (sh *Share) chooseSource() *leg {
 	isFilled := func(l *leg) bool { return sh.members[l].Filled && !sh.members[l].Outdated }
 	anyFilled := slices.ContainsFunc(legs, func(l *leg) bool { return isFilled(l) && !sh.members[l].onlyReceives })
 	for _, suits := range []func(*leg) bool{
+		func(l *leg) bool { return sh.hasAllValues(l) && !sh.members[l].doubted },
 		func(l *leg) bool { return isFilled(l) && !sh.members[l].doubted && !sh.members[l].onlyReceives },
 		func(l *leg) bool { return isFilled(l) && !sh.members[l].onlyReceives },
 		func(l *leg) bool { return !sh.members[l].Outdated && !sh.members[l].onlyReceives && !anyFilled },
@@ -136,7 +143,19 @@ func (sh *Share) listBoth(a, b *leg) (ofA, ofB values, err error) {
 	return ofA, ofB, err
 }
 
+// listMember returns the values that a fill compares. Those of a device belong at its place, and move with it.
 func (sh *Share) listMember(l *leg) (values, error) {
+	found, err := sh.listAllValues(l)
+	sh.mu.Unlock()
+	defer sh.mu.Lock()
+	maps.DeleteFunc(found, func(topic string, p storedValue) bool {
+		_, isDevice := sh.srv.opts.Tables.Device(sh.srv.opts.Router.DeviceKey(topic))
+		return isDevice || isGatewayTopic(p.Topic)
+	})
+	return found, err
+}
+
+func (sh *Share) listAllValues(l *leg) (values, error) {
 	k, c := l.link, sh.srv.opts.Tables.Topology().ClusterByID(l.place.Cluster)
 	m, patience := sh.members[l], listingPause
 	if k == nil || c == nil || m == nil {
@@ -151,11 +170,6 @@ func (sh *Share) listMember(l *leg) (values, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list %s: %w", l.name, err)
 	}
-	// The values of a device belong at its place, and move with it.
-	maps.DeleteFunc(found, func(topic string, p storedValue) bool {
-		_, isDevice := sh.srv.opts.Tables.Device(sh.srv.opts.Router.DeviceKey(topic))
-		return isDevice || isGatewayTopic(p.Topic)
-	})
 	return found, nil
 }
 
@@ -174,18 +188,11 @@ func (sh *Share) doubtFills(slow *member) {
 func (sh *Share) sendValues(list []packet.Publish, from *leg, isTarget func(*leg) bool) {
 	t := sh.srv.opts.Tables.Topology()
 	for i, p := range list {
-		if i%(fillRate/10) == fillRate/10-1 {
-			sh.waitUntil(sh.ctx, time.Second/10, func() bool { return false })
-			sh.waitUntil(sh.ctx, sh.srv.timers.hold, func() bool { return sh.heldBytes+sh.lateBytes < queueBytes })
-		}
+		sh.paceValues(i)
 		if sh.touched[string(p.Topic)] || sh.ctx.Err() != nil {
 			continue
 		}
-		p.QoS = 1
-		c := &crossing{
-			Publish: p, origin: from, mark: mark{time.Now(), []fsm.Leg{from.place}}, cost: p.Size(mqtt.V5) + messageOverhead,
-		}
-		sh.addCrossing(c)
+		c := sh.addValueCrossing(p, from)
 		older := sh.listOlderShares(t, c)
 		for _, to := range sh.legs {
 			if isTarget(to) && !joinsAny(t, older, to.place) {
@@ -194,4 +201,21 @@ func (sh *Share) sendValues(list []packet.Publish, from *leg, isTarget func(*leg
 		}
 		sh.review(c)
 	}
+}
+
+// paceValues waits until the value with index i may be sent.
+func (sh *Share) paceValues(i int) {
+	if i%(fillRate/10) == fillRate/10-1 {
+		sh.waitUntil(sh.ctx, time.Second/10, func() bool { return false })
+		sh.waitUntil(sh.ctx, sh.srv.timers.hold, func() bool { return sh.heldBytes+sh.lateBytes < queueBytes })
+	}
+}
+
+func (sh *Share) addValueCrossing(p packet.Publish, from *leg) *crossing {
+	p.QoS = 1
+	c := &crossing{
+		Publish: p, origin: from, mark: mark{time.Now(), []fsm.Leg{from.place}}, cost: p.Size(mqtt.V5) + messageOverhead,
+	}
+	sh.addCrossing(c)
+	return c
 }

@@ -1,0 +1,160 @@
+package application
+
+import (
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/proxy/application/packet"
+)
+
+// A broker can refuse a retained message in its PUBACK, and gives no sign when its access rules or quotas change. So the
+// gateway retries with back-off. It keeps only the topic and a checksum, reads the value from a member that has it, and
+// sends it to the refusing member alone. This file needs the session's lock.
+
+// Bounds of the back-off.
+const (
+	minRefusalPause = 2 * time.Second
+	maxRefusalPause = time.Minute
+)
+
+// refusedValues are the retained messages that one member has refused. The zero value is ready.
+type refusedValues struct {
+	topics  map[string]refusedValue
+	example string // the topic that the warning names
+	pause   time.Duration
+	retryAt time.Time
+}
+
+// refusedValue identifies the latest retained message on a topic.
+type refusedValue struct {
+	origin  *leg
+	sent    time.Time
+	sum     uint32 // of the payload
+	deletes bool
+}
+
+func (v refusedValue) matches(stored storedValue) bool {
+	return len(stored.Payload) > 0 && crc32.ChecksumIEEE(stored.Payload) == v.sum
+}
+
+func (r *refusedValues) isEmpty() bool { return len(r.topics) == 0 }
+
+func (r *refusedValues) add(m *message) {
+	if r.isEmpty() {
+		r.topics, r.pause, r.retryAt = map[string]refusedValue{}, minRefusalPause, time.Now().Add(minRefusalPause)
+	}
+	if _, known := r.topics[string(m.Topic)]; known || len(r.topics) < maxMissedTopics {
+		r.topics[string(m.Topic)] = refusedValue{m.crossing.origin, m.arrived, crc32.ChecksumIEEE(m.Payload), len(m.Payload) == 0}
+	}
+}
+
+// noteSent follows a retained copy that was not refused. With QoS 0, only the next listing shows whether it was stored.
+func (r *refusedValues) noteSent(m *message) {
+	if _, known := r.topics[string(m.Topic)]; known && m.QoS == 0 {
+		r.add(m)
+	} else if known {
+		delete(r.topics, string(m.Topic))
+	}
+}
+
+func (r *refusedValues) describe() string {
+	if _, known := r.topics[r.example]; !known {
+		for r.example = range r.topics {
+			break
+		}
+	}
+	const text = "it has refused %d retained values, such as %.128q; the gateway retries, so check the broker's access rules and limits"
+	return fmt.Sprintf(text, len(r.topics), r.example)
+}
+
+// noteRefusedCopy schedules a retry if the copy, which may be nil, is retained.
+func (sh *Share) noteRefusedCopy(l *leg, m *message) {
+	if to := sh.members[l]; to != nil && m != nil && m.Retain {
+		to.refused.add(m)
+	}
+}
+
+// retryRefusals makes one attempt for each member whose pause is over. It releases the lock while waiting.
+func (sh *Share) retryRefusals() {
+	for _, l := range slices.Clone(sh.legs) {
+		m, began := sh.members[l], time.Now()
+		if m == nil || m.refused.isEmpty() || began.Before(m.refused.retryAt) || !sh.isReady(l) {
+			continue
+		}
+		sh.resendRefused(l, &m.refused)
+		m.refused.pause = min(2*m.refused.pause, maxRefusalPause)
+		// Long listings load the brokers and delay fills, so they get at most a fifth of the time.
+		m.refused.retryAt = time.Now().Add(max(m.refused.pause, 4*time.Since(began)))
+	}
+}
+
+func (sh *Share) resendRefused(l *leg, r *refusedValues) {
+	sh.touched = map[string]bool{}
+	defer func() { sh.touched = nil }()
+	if !sh.flush(sh.ctx) {
+		return
+	}
+	maps.DeleteFunc(r.topics, func(topic string, v refusedValue) bool {
+		last, seen := sh.written[topic]
+		return seen && last.sum != v.sum && !last.at.Before(v.sent) && !sh.touched[topic] // a newer value has replaced it
+	})
+	tried := maps.Clone(r.topics)
+	found, postponed := sh.fetchRefused(l, tried)
+	if !sh.flush(sh.ctx) { // a newer value that a listing has missed is now in sh.touched
+		return
+	}
+	for i, p := range found {
+		if sh.paceValues(i); !sh.touched[string(p.Topic)] && sh.ctx.Err() == nil {
+			c := sh.addValueCrossing(p, tried[string(p.Topic)].origin)
+			c.retryFor = l
+			sh.dispatch(c)
+			sh.review(c)
+		}
+	}
+	if sh.flush(sh.ctx) && sh.ctx.Err() == nil {
+		// Another refusal has renewed its entry. The other values have arrived or expired, or their device has left.
+		maps.DeleteFunc(r.topics, func(topic string, v refusedValue) bool {
+			_, waits := postponed[topic]
+			return v == tried[topic] && !waits
+		})
+	}
+}
+
+// fetchRefused returns the messages that a member still lacks. It postpones those that may be at an unreachable member.
+func (sh *Share) fetchRefused(
+	l *leg, refused map[string]refusedValue,
+) (found []packet.Publish, postponed map[string]refusedValue) {
+	missing, written := map[string]refusedValue{}, map[*leg]int{}
+	for topic, v := range refused {
+		if v.deletes { // no listing proves a deletion, because access rules can hide the value too
+			found = append(found, packet.Publish{Topic: []byte(topic), Retain: true})
+		} else {
+			missing[topic] = v
+			written[v.origin]++
+		}
+	}
+	sources := slices.DeleteFunc(slices.Clone(sh.legs), func(other *leg) bool { return other == l })
+	slices.SortStableFunc(sources, func(a, b *leg) int { return written[b] - written[a] })
+	for _, source := range append([]*leg{l}, sources...) {
+		if len(missing) == 0 {
+			break
+		}
+		stored, err := sh.listAllValues(source)
+		if err != nil {
+			postponed = missing
+			continue
+		}
+		for topic, v := range missing {
+			if !v.matches(stored[topic]) {
+				continue
+			}
+			if delete(missing, topic); source != l {
+				found = append(found, stored[topic].Publish)
+			}
+		}
+	}
+	return found, postponed
+}
