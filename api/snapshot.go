@@ -131,6 +131,7 @@ func earlier(a, b time.Time) time.Time {
 type restoreSnapshotInput struct {
 	DryRun       bool   `query:"dry_run" doc:"Do everything but replace the tables; any gateway can"`
 	OtherCluster bool   `query:"force_other_cluster" doc:"Take a backup of another installation; this one keeps its ID and its gateways"`
+	Resume       bool   `query:"resume_shared_topics" doc:"Take over the broker sessions of that installation's shared topics. Its gateways must be gone for good"`
 	Force        bool   `query:"force" doc:"true: restore it although a finding blocks that"`
 	Accept       string `query:"accept" maxLength:"8192" doc:"The field accept of a dry run. A new finding then refuses the restore, even with force"`
 	rawRequest
@@ -147,6 +148,7 @@ func (a *API) restoreSnapshot(ctx context.Context, in *restoreSnapshotInput) (*a
 	}
 	options := client.RestoreOptions{
 		DryRun: in.DryRun, OtherCluster: in.OtherCluster, Force: in.Force, Accept: client.Accepted(in.Accept),
+		ResumeSharedTopics: in.Resume,
 	}
 	out, err := a.opts.Snapshots.Restore(ctx, body, options, a.author(ctx))
 	if err != nil {

@@ -131,7 +131,7 @@ func (t *Tables) applyPutSharedTopic(index uint64, c *PutSharedTopic) Result {
 	}
 	next := topo.edit(index)
 	if old != nil && old.Stopped == "" {
-		s.ID, s.Members = old.ID, old.Members
+		s.ID, s.Members, s.ResumedClientID = old.ID, old.Members, old.ResumedClientID
 	} else {
 		next.lastShared++
 		s.ID = next.lastShared
@@ -230,6 +230,9 @@ func (t *Topology) restorableSharedTopics(inForce Features) error {
 		if err := proposable(inForce, "a shared topic", put, &NoteSharedTopic{Members: s.Members, Stop: s.Stopped}); err != nil {
 			return err
 		}
+		if id := t.ShareClientID(s); len(id) != shareClientBytes || !strings.HasPrefix(id, shareClientPrefix) || !validText(id, len(id)) {
+			return NewError(CodeInvalid, "", "a shared topic of the backup: its client ID is not that of a gateway")
+		}
 		if !put.Matches(s) || t.checkSharedTopic(s) != nil {
 			return NewError(CodeInvalid, "", "a shared topic of the backup: its clusters are unknown, or do not fit an overlapping filter")
 		}
@@ -237,21 +240,35 @@ func (t *Topology) restorableSharedTopics(inForce Features) error {
 	return nil
 }
 
-// mergeSharedTopics takes filters, clusters and credentials from a backup, which t has. A restore does not take the
+// mergeSharedTopics takes filters, clusters and credentials from a backup. A restore does not take the
 // brokers back in time. So a filter that is shared now keeps its id, its members and its stop. Any other starts without
 // members, and under a new id if the running gateways have used its own.
-func (t *Topology) mergeSharedTopics(running *Topology) {
-	saved := t.SharedTopics
+//
+// The installation that made the backup may still run, and MQTT cannot show that without taking its sessions away. So
+// only the operator can say that they are free to resume. Otherwise a new filter arrives stopped, because two
+// installations would copy each message twice, and can take each other for a bridge.
+func (t *Topology) mergeSharedTopics(backup, running *Topology, resume bool) {
 	t.SharedTopics, t.lastShared = nil, max(t.lastShared, running.lastShared)
-	for _, old := range saved {
-		s := *old
-		s.Members = nil
-		if now := running.SharedTopic(s.Filter); now != nil {
-			s.ID, s.Members, s.Stopped = now.ID, now.Members, now.Stopped
+	isForeign := backup.Settings.ClusterID != running.Settings.ClusterID
+	for _, old := range backup.SharedTopics {
+		s := &SharedTopic{Filter: old.Filter, Clusters: old.Clusters, Credential: old.Credential, ID: old.ID, Stopped: old.Stopped}
+		now, clientID := running.SharedTopic(s.Filter), backup.ShareClientID(old)
+		if isForeign && old.Stopped == "" && (now == nil || running.ShareClientID(now) != clientID) {
+			if s.BackupClientID = clientID; resume {
+				s.ResumedClientID = clientID
+			} else {
+				s.Stopped = stoppedByRestore
+			}
+		}
+		if now != nil && s.ResumedClientID == "" {
+			s.ID, s.Members, s.Stopped, s.ResumedClientID = now.ID, now.Members, now.Stopped, now.ResumedClientID
 		} else if s.ID <= running.lastShared {
 			t.lastShared++
 			s.ID = t.lastShared
 		}
-		t.setSharedTopic(&s)
+		t.setSharedTopic(s)
 	}
 }
+
+const stoppedByRestore = "it comes from the backup of another installation, which may still share it; " +
+	"if that one is gone, restore with --resume-shared-topics, or share the topic again without its queued messages"

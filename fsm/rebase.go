@@ -17,7 +17,8 @@ import (
 //   - Device records and draining nodes lose their orders to close sessions. Whoever was to be closed for a change of long ago is not closed for it again.
 //   - The moves of devices are those of the backup, and can be reverted. Other moves count as undone (move_restore.go).
 //   - Running records of applications stay, and the backup adds the others.
-//   - Shared topics are those of the backup. One that is shared now keeps its id and its members.
+//   - Shared topics are those of the backup. One that is shared now keeps its id and its members. Those of another
+//     installation are stopped, unless ResumeSharedTopics is set.
 //   - Carried sessions stay where the running tables have them (carry_restore.go).
 //   - Settings and broker clusters that nobody could have proposed are refused (restorable.go).
 //   - The history of changes is the running one, which knows more than that of the backup. Only if it is empty, that of the backup is taken. The restore
@@ -32,6 +33,8 @@ type Rebase struct {
 	Changes      History
 	Author       *Author // who restores it, for the history; nil writes no entry
 	Sessions     *Tables // the running tables; nil takes the sessions of the snapshot
+	// ResumeSharedTopics takes over the other installation's sessions at the brokers. Its gateways must be gone.
+	ResumeSharedTopics bool
 	// CheckIdentity judges identity templates, whose form is not known here; nil judges none.
 	CheckIdentity func(string) error
 	// Inspect may be nil. It can read the tables that come out until it returns, and its error ends the copy.
@@ -104,7 +107,7 @@ func (o Rebase) topology(from *Topology) *Topology {
 	t.dropDrainOrders()
 	t.Rebalance = Rebalance{} // a restore ends every order to close sessions
 	t.mergeApplications(o.Onto.Applications)
-	t.mergeSharedTopics(o.Onto)
+	t.mergeSharedTopics(from, o.Onto, o.ResumeSharedTopics)
 	return t
 }
 

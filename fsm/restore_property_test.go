@@ -12,7 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// fieldCoverage says for each exported field, as "Type.Field", whether some value had it set.
+// fieldCoverage says for each exported and stored field, as "Type.Field", whether some value had it set.
 type fieldCoverage map[string]bool
 
 // add notes the fields of a value and of everything that it refers to.
@@ -26,7 +26,7 @@ func (c fieldCoverage) add(v reflect.Value) {
 		}
 	case reflect.Struct:
 		for field, value := range v.Fields() {
-			if field.IsExported() {
+			if field.IsExported() && field.Tag.Get("cbor") != "-" {
 				name := v.Type().Name() + "." + field.Name
 				c[name] = c[name] || !value.IsZero()
 				c.add(value)
@@ -84,7 +84,8 @@ func TestEveryStateRestores(t *testing.T) {
 				t.Fatalf("check: %v", err)
 			}
 			work(w, 30) // which the restore takes back
-			restoreAndCompare(t, backup, saved, found("new"))
+			recovered := restoreAndCompare(t, backup, saved, found("new"))
+			states.add(reflect.ValueOf(recovered.Topology().SharedTopics)) // only a restore sets ResumedClientID
 			restoreAndCompare(t, backup, saved, used)
 			w = restoreAndCompare(t, backup, saved, w) // restored tables are a starting point, too
 		}
@@ -118,7 +119,7 @@ func restoreAndCompare(t *testing.T, backup []byte, saved *Tables, into *world) 
 	other := onto.Settings.ClusterID != saved.Topology().Settings.ClusterID
 	got := rebased(t, backup, Rebase{
 		Onto: onto, Index: max(into.index, saved.Index()) + 100, OtherCluster: other,
-		Changes: into.History(), Author: &Author{Millis: 1},
+		Changes: into.History(), Author: &Author{Millis: 1}, ResumeSharedTopics: true,
 	})
 	sound(t, got)
 	want, have := routingStateOf(saved), routingStateOf(got)

@@ -1,12 +1,22 @@
 package fsm
 
-import "slices"
+import (
+	"crypto/sha256"
+	"fmt"
+	"slices"
+)
 
 // Limits of shared topics.
 const (
 	MaxSharedTopics      = 64
 	MaxSharedFilterBytes = 1024
 	MaxShareMembers      = 128
+)
+
+// The form of the client identifiers of shared topics.
+const (
+	shareClientPrefix = "turnout-share-"
+	shareClientBytes  = 23 // all brokers accept that many
 )
 
 // SharedTopic is a topic filter whose messages the gateways copy between brokers. Those in a Topology are immutable.
@@ -17,7 +27,12 @@ type SharedTopic struct {
 	// ID is larger than that of every older shared topic, and stays through changes. It names the sessions at the brokers.
 	ID      uint64        `cbor:"4,keyasint,omitempty"`
 	Members []ShareMember `cbor:"5,keyasint,omitempty"` // the brokers that have confirmed the subscription
-	Stopped string        `cbor:"6,keyasint,omitempty"` // why a gateway stopped the sharing; empty while it runs
+	Stopped string        `cbor:"6,keyasint,omitempty"` // why a gateway or a restore stopped the sharing; empty while it runs
+	// ResumedClientID names the sessions that a restore has taken over from another installation. See [Topology.ShareClientID].
+	ResumedClientID string `cbor:"7,keyasint,omitempty"`
+	// BackupClientID names the sessions of another installation, if a restore finds them in its backup and they are not in
+	// use here. It is not stored, so only [Rebase.Inspect] sees it.
+	BackupClientID string `cbor:"-"`
 }
 
 // ShareMember is what the next gateway must know of one broker of a shared topic.
@@ -69,6 +84,16 @@ func (t *Topology) SharedTopic(filter string) *SharedTopic {
 		return t.SharedTopics[i]
 	}
 	return nil
+}
+
+// ShareClientID returns the client identifier of a shared topic at its brokers. It has 23 bytes, and differs between
+// installations unless one has resumed the sessions of the other.
+func (t *Topology) ShareClientID(s *SharedTopic) string {
+	if s.ResumedClientID != "" {
+		return s.ResumedClientID
+	}
+	sum := sha256.Sum256(fmt.Append(nil, t.Settings.ClusterID, " ", s.ID))
+	return fmt.Sprintf("%s%x", shareClientPrefix, sum)[:shareClientBytes]
 }
 
 // Joins reports whether a leg belongs to one of the clusters of a shared topic.

@@ -146,10 +146,49 @@ func TestRestoreReusesNoIDOfASharedTopic(t *testing.T) {
 	wantShared(t, rebased(t, backup, Rebase{Onto: fresh.Topology(), Index: w.index + 1}), "1 gone [*] 0; 2 kept [*] 0")
 }
 
+func TestRestoreResumesForeignSessionsOnlyOnRequest(t *testing.T) {
+	lost, w := newSharingWorld(t), newSharingWorld(t)
+	lost.Topology().Settings.ClusterID = "lost"
+	lost.must(shareTopic("a"), shareTopic("both"), shareTopic("looped"), &NoteSharedTopic{ID: 3, Stop: "loop"})
+	w.must(shareTopic("both"))
+	restore := func(from, onto *Tables, resume bool) *Tables {
+		w.index += 100
+		return rebased(t, snapshot(t, from), Rebase{Onto: onto.Topology(), Index: w.index, OtherCluster: true, ResumeSharedTopics: resume})
+	}
+	wantResumed := func(tables *Tables, want ...string) {
+		t.Helper()
+		got, old := tables.Topology(), lost.Topology()
+		for _, s := range got.SharedTopics {
+			if same := got.ShareClientID(s) == old.ShareClientID(old.SharedTopic(s.Filter)); same != slices.Contains(want, s.Filter) {
+				t.Errorf("%s has the old sessions: %v", s.Filter, same)
+			}
+		}
+	}
+	rehearsal := restore(lost.Tables, w.Tables, false)
+	wantShared(t, rehearsal, "1 both [*] 0; 3 looped [*] 0 loop; 4 a [*] 0 "+stoppedByRestore)
+	wantResumed(rehearsal)
+	resumed := restore(lost.Tables, rehearsal, true)
+	for _, tables := range []*Tables{
+		resumed, restore(lost.Tables, resumed, true), restore(lost.Tables, resumed, false), restore(resumed, resumed, false),
+	} {
+		wantShared(t, tables, "3 looped [*] 0 loop; 5 a [*] 0; 6 both [*] 0")
+		wantResumed(tables, "a", "both")
+	}
+	third := newSharingWorld(t)
+	third.Topology().Settings.ClusterID = "third"
+	wantResumed(restore(resumed, third.Tables, false))
+	wantResumed(restore(resumed, third.Tables, true), "a", "both")
+
+	w.Tables = resumed
+	w.must(shareTopic("a", "west"), &RemoveSharedTopic{Filter: "both"}, shareTopic("both"))
+	wantResumed(w.Tables, "a")
+}
+
 func TestBackupWithAnImpossibleSharedTopicIsRefused(t *testing.T) {
 	for _, s := range []SharedTopic{
 		{Filter: "$SYS/#", Clusters: []ClusterName{"*"}, ID: 1}, {Filter: "a", ID: 1},
 		{Filter: "a", Clusters: []ClusterName{"nowhere"}, ID: 1}, {Filter: "a", Clusters: []ClusterName{"*"}, ID: 2},
+		{Filter: "a", Clusters: []ClusterName{"*"}, ID: 1, ResumedClientID: "meter-1"},
 	} {
 		w := newSharingWorld(t)
 		w.must(shareTopic("a"))

@@ -40,6 +40,7 @@ func (s snapshots) Restore(ctx context.Context, r io.Reader, o client.RestoreOpt
 	}
 	report, err := s.peer.RestoreSnapshot(ctx, r, backup.RestoreOptions{
 		DryRun: o.DryRun, OtherCluster: o.OtherCluster, CheckIdentity: checkIdentity, Author: by, Inspect: inspect,
+		ResumeSharedTopics: o.ResumeSharedTopics,
 	})
 	if err != nil {
 		return client.RestoreResult{}, cmp.Or(refused, backupError(err))

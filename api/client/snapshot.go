@@ -43,6 +43,9 @@ type RestoreOptions struct {
 	Force        bool // also if a finding blocks the restore
 	// Accept, if set, refuses the restore if it has a finding beyond these, even with Force. Older gateways refuse it.
 	Accept Accepted
+	// ResumeSharedTopics takes over the sessions that the shared topics of the other installation have at the brokers, with
+	// their queued messages. Its gateways must be gone for good. Older gateways refuse it.
+	ResumeSharedTopics bool
 }
 
 // SaveSnapshot streams a backup of the gateway's tables into w. It has no timeout but ctx. What w got is a backup only if there was no error and
@@ -65,7 +68,9 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
 // RestoreSnapshot replaces the tables of all gateways by a backup. It has no timeout but ctx. Only the leader does; another gateway refuses with
 // CodeNotLeader.
 func (c *Client) RestoreSnapshot(ctx context.Context, backup io.Reader, o RestoreOptions) (RestoreResult, error) {
-	q := addFlags(url.Values{}, map[string]bool{"dry_run": o.DryRun, "force_other_cluster": o.OtherCluster, "force": o.Force})
+	q := addFlags(url.Values{}, map[string]bool{
+		"dry_run": o.DryRun, "force_other_cluster": o.OtherCluster, "force": o.Force, "resume_shared_topics": o.ResumeSharedTopics,
+	})
 	if o.Accept != "" {
 		q.Set("accept", string(o.Accept))
 	}

@@ -158,7 +158,7 @@ func backupFields(b client.Backup) []field {
 }
 
 func (a *app) snapshotRestore() *cobra.Command {
-	var other bool
+	var other, resume bool
 	var accept string
 	c := &cobra.Command{
 		Use: "restore FILE", Short: "Replace the tables of all gateways with a backup", Args: cobra.ExactArgs(1),
@@ -180,7 +180,15 @@ A leader that is stopped after it has read the backup finishes first, for up to 
 
 With --force-other-cluster, records get new versions and moves the next free numbers. Clusters and nodes get new ids
 if this installation has used any. The policy weighted may then choose another cluster for an unknown device, and ring
-algorithm 1 another node for a device without a binding.`,
+algorithm 1 another node for a device without a binding.
+
+If the other installation shared topics, the restore needs one of two flags:
+
+  --resume-shared-topics  Its gateways are gone for good. These take over their sessions, which brokers keep for a day,
+                          and copy the queued messages. If a filter is shared here already, its messages since then
+                          come again, at every broker. If the old gateways return, both sides disconnect each other.
+  --force                 It still runs, as in a rehearsal. Its sessions are not touched, and the topics are stopped
+                          here unless they are shared already. You can restore again later to resume them.`,
 	}
 	f := c.Flags()
 	w := &changeFlags{writeFlags: &writeFlags{}}
@@ -191,6 +199,8 @@ algorithm 1 another node for a device without a binding.`,
 	f.StringVar(&accept, "accept", "",
 		"restore only if there is no new finding, even with --force; a run without --yes prints the `text`")
 	f.BoolVar(&other, "force-other-cluster", false, "accept a backup of another installation")
+	f.BoolVar(&resume, "resume-shared-topics", false,
+		"fetch what brokers have queued for that installation's shared topics; its gateways must be gone for good")
 	return a.clientCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		in, err := os.Open(args[0])
 		if err != nil {
@@ -214,6 +224,7 @@ algorithm 1 another node for a device without a binding.`,
 				}
 				options := client.RestoreOptions{
 					DryRun: o.DryRun, OtherCluster: other, Force: o.Force, Accept: client.Accepted(accept),
+					ResumeSharedTopics: resume,
 				}
 				if res, err = cl.RestoreSnapshot(ctx, backup, options); err != nil {
 					err = restoreError(err, !o.DryRun)

@@ -1024,10 +1024,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A shared topic is stopped"
-          description: "A bridge between its brokers repeats messages. Remove it, then share the topic again."
+          description: "A bridge between its brokers or a restore has stopped it. See turnout topic show."
           action: |-
             A [bridge between two brokers](docs/tasks/shared-topics.md) brought messages back, so the gateways no longer
             carry the topic. Remove the topic from the bridge, then run `turnout topic share FILTER` again.
+            A [restore](docs/tasks/backup.md#restore) on other gateways without `--resume-shared-topics` stops it too.
           runbook: docs/alerts.md#turnoutsharedtopicstopped
       - alert: TurnoutApplicationAway
         expr: turnout_alarm{alarm="application_away"} == 1

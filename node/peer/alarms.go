@@ -142,7 +142,7 @@ const (
 	AlarmShareMember = "shared_topic_member"
 	// A shared topic that this gateway forwards lost messages in the last 10 minutes.
 	AlarmShareLoss = "shared_topic_loss"
-	// A shared topic is stopped because of a loop.
+	// A shared topic is stopped because of a loop, or because it comes from another installation's backup.
 	AlarmShareStopped = "shared_topic_stopped"
 
 	// A broker lacks the subscriptions of an absent application.

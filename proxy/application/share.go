@@ -2,8 +2,6 @@ package application
 
 import (
 	"context"
-	"crypto/sha256"
-	"fmt"
 	"net"
 	"slices"
 	"sync"
@@ -48,10 +46,9 @@ type Share struct {
 
 // OpenShare begins to carry a shared topic. The caller must close the result before the Server.
 func (srv *Server) OpenShare(topic *fsm.SharedTopic, o ShareOptions) *Share {
-	sum := sha256.Sum256(fmt.Append(nil, srv.opts.Tables.Topology().Settings.ClusterID, " ", topic.ID))
 	s := newSession(srv, &Listener{Clusters: topic.Clusters, MaxPacketBytes: defaultMaxPacket}, preface.Client{}, mqtt.Connect{
 		Version: mqtt.V5, SessionExpiry: shareExpiry, ReceiveMaximum: prefetch,
-		ClientID: fmt.Appendf(nil, "turnout-share-%x", sum[:5])[:23], // all brokers accept 23 bytes
+		ClientID: []byte(srv.opts.Tables.Topology().ShareClientID(topic)),
 	})
 	sh := &Share{session: s, opts: o, topic: topic, members: map[*leg]*member{}, ticked: time.Now()}
 	s.share, s.accepted, s.log = sh, true, srv.opts.Logger.With("shared_topic", topic.Filter)

@@ -192,6 +192,7 @@ func (a *Assessor) AssessRestore(ctx context.Context, restored *fsm.Tables, dryR
 		return nil, err
 	}
 	t.reportTopology(ctx, restored.DevicesIn)
+	t.reportBackupSessions()
 	t.report.add(ofDevices(blocksLost, "will lose a block that the backup lacks, and may connect again",
 		`repeat the later blocks afterwards, which "turnout change list" shows`), t.unblocked)
 	if len(t.before.topo.Clusters) == 0 {

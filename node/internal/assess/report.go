@@ -46,6 +46,11 @@ var (
 	groupTopicsUnknown = kind{"group_topics_unknown", client.SeverityUnknown}
 	// A shared topic is removed or loses clusters, and no other one covers its filter there.
 	sharingEnds = kind{"sharing_ends", client.SeverityLoss}
+	// The restore is blocked, because brokers queue the messages of a shared topic for the installation that made the
+	// backup. Add `--resume-shared-topics` if its gateways are gone for good, or `--force` for a rehearsal.
+	sharingQueue = kind{"sharing_queue", client.SeverityLoss}
+	// A restore takes over the sessions of another installation's shared topic. Its gateways must never run again.
+	sharingResumed = kind{"sharing_resumed", client.SeverityWarning}
 	// Devices leave the clusters of a shared topic. All of them count, because the gateways do not know where they
 	// publish.
 	sharingLeft = kind{"sharing_left", client.SeverityUnknown}

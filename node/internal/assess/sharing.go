@@ -76,6 +76,30 @@ func (t *Tally) reportSharing() {
 	}
 }
 
+// reportBackupSessions says what a restore does with the sessions of another installation's shared topics.
+func (t *Tally) reportBackupSessions() {
+	for _, s := range t.after.topo.SharedTopics {
+		if s.BackupClientID == "" {
+			continue
+		}
+		w := wording{
+			kind: sharingQueue, blocks: true, noun: "cluster",
+			before: fmt.Sprintf("messages on %.64q that are queued for client ID %s in", s.Filter, s.BackupClientID),
+			remedy: "add --resume-shared-topics if the gateways that made the backup are gone for good, or --force if they still run",
+		}
+		switch {
+		case s.ResumedClientID == s.BackupClientID:
+			w.kind, w.blocks, w.after = sharingResumed, false, "will cross, unless the brokers have dropped them or a day has passed"
+			w.remedy = "make sure that the gateways that made the backup never run again, or both will compete for these sessions"
+		case s.Stopped != "":
+			w.after = "will not be fetched, and the topic will be stopped here"
+		default:
+			w.after = "will not be fetched, and new ones cross twice while both installations share the topic"
+		}
+		t.report.add(w, groupClusters(listJoined(t.after.topo, s)))
+	}
+}
+
 func (t *Tally) reportUnshared(old *fsm.SharedTopic) {
 	kept := listJoined(t.after.topo, findCarrier(t.after.topo, old.Filter))
 	cut := slices.DeleteFunc(listJoined(t.before.topo, old), func(name fsm.ClusterName) bool {

@@ -92,6 +92,8 @@ type Target interface {
 type RestoreOptions struct {
 	DryRun       bool // do everything but the last step
 	OtherCluster bool // accept a backup of another cluster of gateways
+	// ResumeSharedTopics is that of [fsm.Rebase].
+	ResumeSharedTopics bool
 	// CheckIdentity checks the identity template in the backup, whose form this package does not know; nil accepts any.
 	CheckIdentity func(string) error
 	Author        *fsm.Author // for the history of changes; nil writes no entry
@@ -143,7 +145,7 @@ func (b *Backups) Restore(ctx context.Context, r io.Reader, to Target, o Restore
 		onto := b.tables.Topology()
 		s, err := files.rebase(fsm.Rebase{
 			Onto: onto, OtherCluster: o.OtherCluster, CheckIdentity: o.CheckIdentity, Changes: b.tables.History(),
-			Author: o.Author, Sessions: b.tables, Inspect: o.Inspect,
+			Author: o.Author, Sessions: b.tables, Inspect: o.Inspect, ResumeSharedTopics: o.ResumeSharedTopics,
 		}, to.LastIndex())
 		if fsm.CodeOf(err) == fsm.CodeUnsupported && onto.Features.Allowed() < b.tables.Knows() && time.Since(begun) < levelWait && ctx.Err() == nil {
 			try--
