@@ -190,7 +190,7 @@ func (l *leg) deliverNext() bool {
 		l.chargeInbox(-l.inbox.pop().cost)
 		return true
 	}
-	if next.link != l.heldBack && l.isSharedCopy(next.Publish) {
+	if l.revealHidden(&next.Publish); next.link != l.heldBack && l.isSharedCopy(next.Publish) {
 		d := l.inbox.pop()
 		l.chargeInbox(-d.cost)
 		receipt{d.link, d.ID, d.QoS}.send()

@@ -24,8 +24,10 @@ func isGatewayTopic(topic []byte) bool {
 func (l *leg) isOutdated(p *packet.Publish) bool {
 	repeatsValue := p.CutRetainedMark()
 	if l.isLeftByCopy(p) || l.isSuperseded(p) {
+		l.noteHidden(p)
 		return true
 	}
+	l.forgetHidden(p)
 	// The flag comes last, because the checks above would take the message for a stored value.
 	p.Retain = p.Retain || repeatsValue && l.session.keepsRetainFlag(p.Topic)
 	return false

@@ -32,6 +32,7 @@ type presentValues struct {
 	listings  map[*leg]*listing
 	aside     asideValues
 	delivered deliveredValues
+	hidden    map[uint64][]hiddenValue // by the hash of the topic
 }
 
 // source is where the application's last message on a topic came from.
@@ -132,6 +133,9 @@ func (l *leg) findLatest(p *packet.Publish, last source, stored bool) (_ latest,
 	}
 	if asked := s.values.lookups[l]; asked != nil {
 		if at, ok := asked.found[key]; ok {
+			if stored && len(at.legs) == 0 {
+				at.legs = l.findSharedPlace(key, p.Topic)
+			}
 			return at, ""
 		}
 	}

@@ -85,6 +85,44 @@ func TestUnknownPlaceHidesNothing(t *testing.T) {
 	})
 }
 
+func TestSharedValueAtTheRecordedPlaceCountsWhileAGatewayIsSilent(t *testing.T) {
+	runWorld(t, func(t *testing.T, w *world) {
+		w.Write(&fsm.PutSharedTopic{Filter: "devices/+/state"})
+		app := w.listen("devices/#")
+		w.connectDevice("e", "west", true)
+		w.cut.Store(true)
+		w.east.link().sendRetained(stateOfE, "has crossed")
+		app.expectMessage("has crossed")
+		w.west.link().sendRetained(stateOfE, "left by an earlier publisher")
+		pass(10 * time.Second)
+		app.expectSilence()
+	})
+}
+
+func TestHiddenValueArrivesWhenItHasCrossed(t *testing.T) {
+	for _, overtaken := range []bool{false, true} {
+		runWorld(t, func(t *testing.T, w *world) {
+			w.Write(&fsm.PutSharedTopic{Filter: "devices/+/state"})
+			app := w.listen("devices/#")
+			w.east.link().sendRetained(stateOfE, "old")
+			app.expectMessage("old")
+			w.west.link().sendRetained(stateOfE, "new")
+			pass(5 * time.Second)
+			if app.expectSilence(); overtaken {
+				w.west.link().publish(0, stateOfE, "newest")
+				app.expectMessage("newest")
+			}
+			copied := &packet.Publish{Topic: []byte(stateOfE), Payload: []byte("new")}
+			mark{time.Now(), w.Topology().Cluster("west").Legs()}.addTo(copied)
+			if w.east.link().send(copied); !overtaken {
+				app.expectMessage("new")
+			}
+			w.east.link().send(copied)
+			app.expectSilence()
+		})
+	}
+}
+
 func TestFormerValueWaitsForALongListing(t *testing.T) {
 	runWorld(t, func(t *testing.T, w *world) {
 		app := w.listen("devices/#")
