@@ -29,6 +29,16 @@ type mark struct {
 	earlier []fsm.Leg
 }
 
+// repeatAt returns the mark for a copy that goes to one of the earlier legs again, only for the sake of a device. It names
+// that leg twice.
+func (m mark) repeatAt(place fsm.Leg) mark {
+	return mark{m.sent, append(slices.Clip(m.earlier), place)}
+}
+
+func (m mark) isRepeatAt(place fsm.Leg) bool {
+	return slices.Contains(m.earlier[slices.Index(m.earlier, place)+1:], place)
+}
+
 // sumContent ties a mark to its message, because a device may copy the properties of a request into its reply.
 func sumContent(topic, payload []byte) string { return string(appendSum(nil, topic, payload)) }
 
@@ -153,7 +163,8 @@ func (l *leg) hearsEarlier(topic []byte, m mark) bool {
 	return slices.ContainsFunc(m.earlier, func(place fsm.Leg) bool {
 		other := s.findLeg(place)
 		// Most brokers without MQTT 5 grant a $share filter and deliver nothing for it.
-		return other != nil && other != l && other.hasHeard(m.sent) && (other.link.shares || !s.hasFilter(topic, isShared))
+		return other != nil && (other != l || m.isRepeatAt(place)) && other.hasHeard(m.sent) &&
+			(other.link.shares || !s.hasFilter(topic, isShared))
 	})
 }
 

@@ -245,6 +245,10 @@ func (sh *Share) aimAtDevice(key fsm.DeviceKey, m *message, places []fsm.Leg) (l
 			}
 		}
 	}
+	if repeats {
+		cutMark(&m.Publish)
+		c.mark.repeatAt(c.origin.place).addTo(&m.Publish)
+	}
 	m.target = nil
 	for _, place := range places {
 		if l := sh.findLeg(place); l != nil && c.isFor(l) && (l != c.origin || repeats) && !joinsAny(t, older, place) {

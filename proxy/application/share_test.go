@@ -122,12 +122,19 @@ func TestMessageAtTheNewBrokerSurvivesAnOutageOfTheOldOne(t *testing.T) {
 			if pass(9 * time.Second); returns {
 				taker = w.west.listLinks()[1]
 			}
-			taker.acknowledge(taker.expectMessage("on").ID)
+			copied := taker.expectMessage("on")
+			taker.acknowledge(copied.ID)
 			w.east.listLinks()[0].expectAck(mqtt.PUBACK, 1, 0)
 			wantEqual(t, "the operator is told", strings.Contains(findMember(sh, "west").Loss, "late or twice"), !returns)
 			if pass(time.Second); !returns {
 				taker.publish(2, "devices/e/inbox", "later") // it does not come again
 				taker.expectAck(mqtt.PUBACK, 2, 0)
+
+				app := w.listen("devices/+/inbox")
+				w.east.link().publish(0, "devices/e/inbox", "on")
+				app.expectMessage("on")
+				w.east.link().send(&copied)
+				app.expectSilence()
 			}
 		})
 	}
