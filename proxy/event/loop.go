@@ -101,6 +101,13 @@ func (l *Loop) Post(f func()) bool {
 	return true
 }
 
+// IsBehind reports whether posted functions will keep the loop busy for several rounds. Any goroutine may call it.
+func (l *Loop) IsBehind() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.posted) > 2*maxPosted
+}
+
 // wake gets the loop out of its wait. It is called with mu held, so that the poller is not closed meanwhile.
 func (l *Loop) wake() {
 	if l.asleep.CompareAndSwap(true, false) {

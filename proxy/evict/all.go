@@ -51,6 +51,11 @@ func closePaced(
 					return ctx.Err()
 				}
 			}
+			for s.IsLoopBehind() { // more endings would only delay the loop's other work
+				if !budget.Sleep(ctx, time.Millisecond) {
+					return ctx.Err()
+				}
+			}
 			if s.Close(&e) {
 				pacer.Take(time.Now())
 			}

@@ -359,6 +359,9 @@ func (s *Session) Cause() Cause { return s.cause }
 // Loop is the loop of both connections.
 func (s *Session) Loop() *event.Loop { return s.ends[0].Loop() }
 
+// IsLoopBehind reports whether the session has a loop, and that has a backlog of posted work.
+func (s *Session) IsLoopBehind() bool { return s.ends[0] != nil && s.loop().IsBehind() }
+
 // DeviceLeft tells whether the device has sent a DISCONNECT or ended its stream, be the end read or not. A device with a backlog may have. On the loop only.
 func (s *Session) DeviceLeft() bool {
 	if s.phase == frozen {
