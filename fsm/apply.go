@@ -38,6 +38,8 @@ func (t *Tables) apply(index uint64, c Command) Result {
 		return t.applyAdvanceDay(index, c)
 	case *Seen:
 		return t.applySeen(c)
+	case *NoteKeyless:
+		return t.applyNoteKeyless(index, c)
 	case *EndBlocks:
 		return t.applyEndBlocks(index, c)
 	case *Expire:

@@ -45,6 +45,8 @@ const (
 	KindNoteSharedTopic   Kind = 62
 
 	KindEndBlocks Kind = 70
+
+	KindNoteKeyless Kind = 71
 )
 
 // Command is one change of the tables. Validate checks everything that does not depend on the tables; it is called by
@@ -305,6 +307,8 @@ func newCommand(k Kind) Command {
 		return new(AdvanceDay)
 	case KindSeen:
 		return new(Seen)
+	case KindNoteKeyless:
+		return new(NoteKeyless)
 	case KindEndBlocks:
 		return new(EndBlocks)
 	case KindExpire:

@@ -122,7 +122,7 @@ func TestGoldenEntries(t *testing.T) {
 	}
 	goldenEntry(t, "entry-v1-50-NoteInvite.hex",
 		&NoteInvite{ID: "0123456789ab", Action: "use", Expires: "2030-05-01T12:00:00Z", Gateway: "gw-2"})
-	have := map[Kind]bool{KindNoteInvite: true, KindEndBlocks: true}
+	have := map[Kind]bool{KindNoteInvite: true, KindEndBlocks: true, KindNoteKeyless: true}
 	for _, c := range slices.Concat(every(), goldenRules(), goldenMoves(), goldenApplications(), goldenSharedTopics(), []Command{&SwitchStandby{}, &ChangeRebalance{}, &NoteSessions{}}) {
 		have[c.Kind()] = true
 	}

@@ -48,6 +48,9 @@ func (t *Topology) restorable(inForce Features, identity func(string) error) err
 			names[n.Name] = struct{}{}
 		}
 		commands := []Command{&PutCluster{Name: c.Name, Spec: c.Spec}, nodes, &NoteDiscovery{Cluster: c.Name, Trouble: c.Trouble}}
+		if c.HasKeyless() {
+			commands = append(commands, &NoteKeyless{})
+		}
 		if len(c.Former) > 0 {
 			gone := &UpdateNodes{Cluster: c.Name, Remember: true}
 			for _, n := range c.Former {

@@ -65,7 +65,8 @@ var commandMakers = map[Kind]struct {
 			Expires: orZero(o, "2030-05-01T12:00:00Z"), Gateway: orZero(o, "gw-2"),
 		}
 	}},
-	KindEndBlocks: {1, func(o operator) Command { return &EndBlocks{Keys: []DeviceKey{o.key(), o.key()}, Now: 150} }},
+	KindNoteKeyless: {1, func(o operator) Command { return &NoteKeyless{Node: o.tables.Topology().lastNode} }},
+	KindEndBlocks:   {1, func(o operator) Command { return &EndBlocks{Keys: []DeviceKey{o.key(), o.key()}, Now: 150} }},
 	KindRemoveRule: {1, func(o operator) Command {
 		name := o.pickRuleName()
 		return &RemoveRule{Name: name, IfVersion: o.guardRule(name)}

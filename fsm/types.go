@@ -219,6 +219,8 @@ type Node struct {
 	Version  uint64 `cbor:"6,keyasint"` // Raft index of the last change
 	// Close says what becomes of the sessions on a draining node.
 	Close CloseOrder `cbor:"7,keyasint,omitzero"`
+	// Keyless says that the node has accepted a persistent session of a device without a key, which no record shows. Level7.
+	Keyless bool `cbor:"8,keyasint,omitempty"`
 }
 
 // Leaving reports whether the devices of the node get another one when they connect again: an operator is draining it, or its brokers move them.

@@ -24,6 +24,13 @@ func (g *Gateway) noteVisit(info *session.Info) {
 	}
 }
 
+// noteKeyless records that a node has a persistent session which no device record can show.
+func (g *Gateway) noteKeyless(node fsm.NodeID) {
+	if l, ok := g.ledger.(interface{ NoteKeyless(fsm.NodeID) }); ok {
+		l.NoteKeyless(node)
+	}
+}
+
 // attachCarrier has the device's subscriptions noted, and its session fetched from an old place. It returns the part of
 // the node's answer that the relay has to send.
 func (p *pendingConn) attachCarrier(info *session.Info, pair *relay.Pair) []byte {

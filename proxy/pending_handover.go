@@ -53,6 +53,9 @@ func (p *pendingConn) handOver() {
 	if g.carrier.Wants(p.key, p.tenant, place.Cluster, p.persistent) {
 		u.answer = p.attachCarrier(&info, &pair)
 	}
+	if p.key == "" && p.persistent && info.ClientID != "" {
+		g.noteKeyless(place.Node)
+	}
 	if info.Away != session.AtHome && !p.persistent {
 		g.noteVisit(&info)
 	}

@@ -49,6 +49,7 @@ type Ledger struct {
 	copier *copier
 	finder *finder
 
+	keyless   sync.Map  // fsm.NodeID → true while its note is being written
 	inherited *baseline // of the old process; nil unless this one is a successor
 }
 

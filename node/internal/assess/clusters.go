@@ -79,7 +79,7 @@ func hasNewChannel(old, now *fsm.Cluster) bool {
 // reportUnrecorded names the clusters whose devices have no records to count, if the change concerns those devices.
 func (t *Tally) reportUnrecorded() {
 	for _, c := range t.before.topo.Clusters {
-		if !lacksRecords(c, t.assessor.o.Tables) {
+		if !lacksRecords(c, t.assessor.o.Tables) && !c.HasKeyless() {
 			continue
 		}
 		gets := t.before.placesIn(c) || t.before.findRule(c) != nil

@@ -54,6 +54,7 @@ var exemptions = map[fsm.Kind]string{
 	fsm.KindRaiseFeatures:   "it allows later commands, and routes no device differently",
 	fsm.KindAdvanceDay:      "it only counts time",
 	fsm.KindExpire:          "the leader gives it for devices that stayed away as long as the settings allow",
+	fsm.KindNoteKeyless:     "it records what a broker has already accepted",
 	fsm.KindEndBlocks:       "the leader gives it at the time that the operator chose",
 	fsm.KindSwitchStandby:   "the leader gives it in an outage; the setting of the standby was assessed",
 	fsm.KindChangeRebalance: "devices return to the same broker node; its dry run counts the reconnects",

@@ -112,7 +112,7 @@ var (
 	devicesConnected = kind{"devices_connected", client.SeverityLoss}
 	// In a stop check, records, rules or settings still send devices to the broker.
 	devicesExpected = kind{"devices_expected", client.SeverityWarning}
-	// A cluster is not sticky or is full, so its devices cannot be counted.
+	// A cluster is not sticky, is full, or has served persistent sessions without a device key, so its devices cannot be counted.
 	sessionsUnrecorded = kind{"sessions_unrecorded", client.SeverityUnknown}
 	// In a stop check, devices may have retained messages at the broker, also after a copy that failed.
 	retainedWaiting = kind{"retained_waiting", client.SeverityUnknown}

@@ -190,6 +190,10 @@ func (s *stopCheck) reportSettings(node fsm.NodeID, tables *fsm.Tables) {
 		add(sessionsUnrecorded, "sleeping devices may have sessions there, because", "does not record all of them",
 			"ask the broker for its sessions")
 	}
+	if slices.ContainsFunc(c.Nodes, func(n fsm.Node) bool { return n.Keyless && s.nodes[n.ID] }) {
+		add(sessionsUnrecorded, "devices without a key, or with one of over 256 bytes, may have sessions there in", "",
+			"ask the broker for its sessions, because gateways can neither follow nor carry these; this finding stays")
+	}
 	if !s.whole && c.Spec.Driver == fsm.DriverRabbitMQ {
 		add(sessionsUnrecorded, "in", "RabbitMQ keeps the classic queue of a persistent session on the device's first node",
 			"move or delete the node's queues in RabbitMQ first")
