@@ -14,6 +14,7 @@
 //	pending_connect.go     reading and parsing the CONNECT
 //	pending_route.go       budgets (package budget), device key and decision (package route)
 //	pending_ask.go         asking the operator's registry about an unknown device, under the policy ask
+//	new_brokers.go         waiting for the subscribers of a new broker
 //	pending_order.go       waiting for the end of the device's last session
 //	pending_attempt.go     connecting to one node after the other; attempt.go, packages dial and health
 //	pending_auth.go        enhanced authentication, if the node asks for it

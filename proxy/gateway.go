@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -76,6 +77,7 @@ type Gateway struct {
 	detached    func() bool
 	metrics     *Metrics
 	views       *views
+	newBrokers  newBrokers
 	health      *health.Tracker
 	retries     *budget.Retries
 	admission   *budget.Admission
@@ -190,6 +192,7 @@ func New(cfg Config, o Options) (*Gateway, error) {
 	g.bindings.everywhere, g.ruleBinds.everywhere = o.Everywhere, o.Everywhere
 	g.bindings.shareLog(o.Tables)
 	g.ruleBinds.shareLog(o.Tables)
+	g.newBrokers.servesApplications = slices.ContainsFunc(cfg.Listeners, func(l ListenerConfig) bool { return l.Role == RoleApplication })
 	g.views = &views{tables: o.Tables, log: o.Logger, changed: g.viewChanged()}
 	g.steady = health.NewWatcher(o.Tables, g.health, g.brokers.AcceptsDevices, func() { g.evictions.Wake() })
 	g.monitor = newMonitor(g)
@@ -270,6 +273,7 @@ func (g *Gateway) viewChanged() func(*route.View) {
 		g.brokers.TLS.Retain(there)
 		g.admission.Update(time.Now(), v.Topology)
 		g.newDevices.Update(time.Now(), v.Topology)
+		g.newBrokers.followTopology(time.Now(), v.Topology, g.caughtUp())
 		for name, id := range known {
 			if c := v.Topology.Cluster(name); c == nil || c.ID != id {
 				g.metrics.attempts.DeletePartialMatch(prometheus.Labels{"cluster": string(name)})

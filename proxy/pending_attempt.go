@@ -15,7 +15,9 @@ import (
 
 // connectToNode begins with the first candidate.
 func (p *pendingConn) connectToNode() {
-	p.tryNext()
+	if !p.awaitSubscribers() {
+		p.tryNext()
+	}
 	if p.stage == stageAttempt {
 		p.dev.Resume()
 	}
