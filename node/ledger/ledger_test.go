@@ -99,6 +99,24 @@ func TestLateSwitchNeedsItsConnection(t *testing.T) {
 	}
 }
 
+func TestLateFirstSessionNeedsNoConnection(t *testing.T) {
+	for first, want := range map[bool]fsm.Place{true: east, false: west} {
+		simulate(t, func(w *world) {
+			if !first {
+				w.beginSession(pump, fsm.Subscription{Filter: "a"})
+				w.settle()
+			}
+			w.Refuse(fsm.ErrNoLeader)
+			w.Note(fsm.SessionChange{Owner: pump, At: east, Connect: true, Reset: true}, nil)
+			w.gone.Store(true)
+			w.settle()
+			if w.Refuse(nil); w.settle().At != want {
+				w.t.Fatalf("first %v: the session is not at %v", first, want)
+			}
+		})
+	}
+}
+
 func TestLostFiltersMakeTheSetIncomplete(t *testing.T) {
 	for _, filters := range [][]string{{"\xff"}, slices.Repeat([]string{"a"}, 2*maxPerDevice)} {
 		simulate(t, func(w *world) {

@@ -230,7 +230,14 @@ func (w *writer) selectBatch(ctx context.Context, notes []*note) (batch, rest []
 
 // dropLateSwitch keeps a note from pulling the session away from a newer connection through another gateway.
 func (w *writer) dropLateSwitch(n *note) {
-	n.Connect = n.Connect && (time.Since(n.queued) < recordWait || w.o.Connected(n.Owner.Key, n.At))
+	n.Connect = n.Connect && (time.Since(n.queued) < recordWait || w.o.Connected(n.Owner.Key, n.At) || w.isFirstSession(n))
+}
+
+// isFirstSession reports whether a note begins the only persistent session that is known of its device. Messages that
+// go elsewhere would find no subscription.
+func (w *writer) isFirstSession(n *note) bool {
+	last, _ := w.o.Tables.LastPlace(n.Owner.Key)
+	return n.Reset && !n.Clean && last.Cluster == 0
 }
 
 // expectsRecord reports whether the device of a note is about to get a record, which takes long without a leader.
