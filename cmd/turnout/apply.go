@@ -115,9 +115,23 @@ credential.`,
 			},
 			assessment:  func(res client.FleetResult) *client.Assessment { return res.Assessment },
 			printDryRun: func(res client.FleetResult) error { return a.printFleetResult(res, true) },
-			printResult: func(res client.FleetResult) error { return a.printFleetResult(res, false) },
+			printResult: func(res client.FleetResult) error {
+				defer a.awaitNewShares(ctx, cl, res.Changes)
+				return a.printFleetResult(res, false)
+			},
 		}))
 	})
+}
+
+// awaitNewShares lets a script publish on a shared topic as soon as apply has added it.
+func (a *app) awaitNewShares(ctx context.Context, cl *client.Client, changes []client.FleetChange) {
+	ctx, cancel := context.WithTimeout(ctx, shareStartLimit)
+	defer cancel()
+	for _, change := range changes {
+		if filter, ok := strings.CutPrefix(change.Name, "shared topic "); ok && change.Kind == "settings" && change.Action != "remove" {
+			a.reportShareStart(ctx, cl, "apply: topic "+cell(filter), filter)
+		}
+	}
 }
 
 func (a *app) readFleet(name string) (*fleetfile.File, error) {

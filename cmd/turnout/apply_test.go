@@ -28,6 +28,7 @@ func TestApplyAndExport(t *testing.T) {
 		{"apply -f -", west, exitOK, "1 change applied"},
 		{"apply -f -", west + "    max_devices: 7", exitOK, "~ cluster west\n    max_devices: (not set) -> 7\n"},
 		{"apply -f -", "clusters: {}", exitOK, "kept without --prune: cluster west\nno changes"},
+		{"apply -f -", "shared_topics: [{filter: groups/#}]", exitOK, "topic groups/#: warning: its state is"},
 		{"device assign pump-1 west", "", exitOK, "assigned"},
 		{"apply -f - --force", identity, exitError, "--change-identity"},
 		{"apply -f - --change-identity", identity, exitOK, `"{client_id}" -> "{username}"`},

@@ -115,7 +115,7 @@ func (a *app) shareTopic(
 		printResult: func(res client.ShareResult) error {
 			err := printResult(res, "topic %s shared by %s\n")
 			if res.Brokers > 1 { // one broker has nothing to start
-				a.reportShareStart(ctx, cl, filter)
+				a.reportShareStart(ctx, cl, "topic share", filter)
 			}
 			return err
 		},
@@ -134,7 +134,7 @@ func describeMembers(res client.ShareResult) string {
 }
 
 // reportShareStart waits a few seconds for a shared topic to run, and warns if it does not. The write stands either way.
-func (a *app) reportShareStart(ctx context.Context, cl *client.Client, filter string) {
+func (a *app) reportShareStart(ctx context.Context, cl *client.Client, verb, filter string) {
 	ctx, cancel := context.WithTimeout(ctx, shareStartLimit)
 	defer cancel()
 	s, err := cl.SharedTopic(ctx, filter)
@@ -156,7 +156,7 @@ func (a *app) reportShareStart(ctx context.Context, cl *client.Client, filter st
 	default:
 		text = "its state is " + s.State + ": " + problem
 	}
-	fmt.Fprintf(a.stderr, "turnout: topic share: warning: %s; see \"turnout topic show\"\n", oneLine(text))
+	fmt.Fprintf(a.stderr, "turnout: %s: warning: %s; see \"turnout topic show\"\n", verb, oneLine(text))
 }
 
 // findShareProblem returns the problem of a shared topic, or else the first one of a member.
