@@ -257,7 +257,7 @@ func (t *Topology) mergeSharedTopics(backup, running *Topology, resume bool) {
 			if s.BackupClientID = clientID; resume {
 				s.ResumedClientID = clientID
 			} else {
-				s.Stopped = stoppedByRestore
+				s.Stopped = StoppedByRestore
 			}
 		}
 		if now != nil && s.ResumedClientID == "" {
@@ -270,5 +270,6 @@ func (t *Topology) mergeSharedTopics(backup, running *Topology, resume bool) {
 	}
 }
 
-const stoppedByRestore = "it comes from the backup of another installation, which may still share it; " +
+// StoppedByRestore is [SharedTopic.Stopped] for a topic from the backup of another installation.
+const StoppedByRestore = "it comes from the backup of another installation, which may still share it; " +
 	"if that one is gone, restore with --resume-shared-topics, or share the topic again without its queued messages"

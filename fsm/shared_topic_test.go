@@ -165,7 +165,7 @@ func TestRestoreResumesForeignSessionsOnlyOnRequest(t *testing.T) {
 		}
 	}
 	rehearsal := restore(lost.Tables, w.Tables, false)
-	wantShared(t, rehearsal, "1 both [*] 0; 3 looped [*] 0 loop; 4 a [*] 0 "+stoppedByRestore)
+	wantShared(t, rehearsal, "1 both [*] 0; 3 looped [*] 0 loop; 4 a [*] 0 "+StoppedByRestore)
 	wantResumed(rehearsal)
 	resumed := restore(lost.Tables, rehearsal, true)
 	for _, tables := range []*Tables{

@@ -49,6 +49,8 @@ var (
 	// The restore is blocked, because brokers queue the messages of a shared topic for the installation that made the
 	// backup. Add `--resume-shared-topics` if its gateways are gone for good, or `--force` for a rehearsal.
 	sharingQueue = kind{"sharing_queue", client.SeverityLoss}
+	// A topic that a restore has stopped is shared again, while the installation that made the backup may still share it.
+	sharingDoubled = kind{"sharing_doubled", client.SeverityWarning}
 	// A restore takes over the sessions of another installation's shared topic. Its gateways must never run again.
 	sharingResumed = kind{"sharing_resumed", client.SeverityWarning}
 	// Devices leave the clusters of a shared topic. All of them count, because the gateways do not know where they

@@ -72,7 +72,18 @@ func (t *Tally) reportSharing() {
 	for _, s := range t.after.topo.SharedTopics {
 		if s.Stopped == "" {
 			t.reportJoined(s)
+			t.reportDoubled(s)
 		}
+	}
+}
+
+// reportDoubled warns before a rehearsal shares a topic beside the installation that made its backup.
+func (t *Tally) reportDoubled(s *fsm.SharedTopic) {
+	if old := t.before.topo.SharedTopic(s.Filter); old != nil && old.Stopped == fsm.StoppedByRestore && s.ResumedClientID == "" {
+		t.report.add(wording{
+			kind: sharingDoubled, noun: "cluster", before: fmt.Sprintf("messages on %.64q will cross twice in", s.Filter),
+			after: "if the installation that made the backup still runs", remedy: "leave the topic stopped in a rehearsal",
+		}, groupClusters(listJoined(t.after.topo, s)))
 	}
 }
 

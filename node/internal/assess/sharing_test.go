@@ -31,6 +31,7 @@ func TestFindingsAboutSharedTopics(t *testing.T) {
 		{"unshare what another filter covers", give(groups, share("#"), unshare), "", ""},
 		{"unshare at one broker", give(share("groups/#", "east"), unshare), "", ""},
 		{"unshare a stopped topic", give(groups, &fsm.NoteSharedTopic{ID: 1, Stop: "loop"}, unshare), "", ""},
+		{"share in a rehearsal", give(groups, &fsm.NoteSharedTopic{ID: 1, Stop: fsm.StoppedByRestore}, groups), "", "sharing_doubled 2 east,west"},
 		{"share an inbox", give(share("devices/+/inbox")), "", ""},
 		{"share all topics of devices", give(share("devices/#")), "", "sharing_devices 2 east,west"},
 		{"share everything", give(share("#")), "", "sharing_devices 2 east,west; sharing_everything 2 east,west"},
