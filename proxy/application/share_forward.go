@@ -77,10 +77,10 @@ func (sh *Share) startCrossing(c *crossing) {
 // hasCrossed reports whether a marked message is a copy of one that another member has too. Messages cross only once,
 // so shared topics form no loop and do not join the clusters of each other.
 func (sh *Share) hasCrossed(c *crossing, m mark) bool {
-	if slices.Contains(m.earlier, c.origin.place) && sh.loops.hasIssued(&c.Publish, m.sent) {
+	t, topic := sh.srv.opts.Tables.Topology(), string(c.Topic)
+	if slices.Contains(m.earlier, c.origin.place) && sh.loops.hasIssued(&c.Publish, m.sent) && !mayBeCarried(t, c.Publish) {
 		sh.stopLoop(c)
 	}
-	t, topic := sh.srv.opts.Tables.Topology(), string(c.Topic)
 	return slices.ContainsFunc(m.earlier, func(place fsm.Leg) bool {
 		return sh.findLeg(place) != nil || slices.ContainsFunc(t.SharedTopics, func(other *fsm.SharedTopic) bool {
 			return t.Joins(other, place) && packet.Matches(other.Filter, topic)

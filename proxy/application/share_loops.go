@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/application/packet"
 )
 
@@ -70,6 +71,12 @@ func (w *loopWatch) hasIssued(p *packet.Publish, sent time.Time) bool {
 	}
 	r := w.find(hashContent(w.seed, p))
 	return r.count > 0 && slices.Contains(r.issued[:], sent.UnixMicro())
+}
+
+// mayBeCarried reports whether a carry, and no bridge, may have brought a copy back. It takes retained values to the
+// device's new broker with all their properties.
+func mayBeCarried(t *fsm.Topology, p packet.Publish) bool {
+	return t.CarriesSessions() && p.Retain || p.CutRetainedMark()
 }
 
 // watchLoops notes a message, and reports whether it is held back.

@@ -354,3 +354,17 @@ func TestPlanFill(t *testing.T) {
 		})
 	}
 }
+
+func TestValueThatACarryBringsBackIsNoLoop(t *testing.T) {
+	for _, retain := range []bool{true, false} {
+		runShare(t, "devices/+/inbox", func(t *testing.T, w *world, sh *Share, north *broker) {
+			w.carryToEast("e")
+			origin, target := north.link(), w.east.link()
+			origin.send(&packet.Publish{Topic: []byte("devices/e/inbox"), Payload: []byte("on"), Retain: retain})
+			copied := target.expectMessage("on")
+			origin.send(&copied)
+			pass(time.Millisecond)
+			wantEqual(t, "stopped", sh.Status().Stop != "", !retain)
+		})
+	}
+}
