@@ -35,7 +35,8 @@ burst, and watches an empty listing for two minutes. Retained values can still d
   - Values from before the sharing spread too. Where they conflict, each broker keeps its own until the next publish.
     A broker that joins later takes the values of the others.
   - If two clients write at once, all brokers end with the value that the gateway got last, unless one has a backlog.
-    One broker delivers that value twice, EMQX up to ten seconds later.
+    One broker delivers that value twice, EMQX up to ten seconds later. Writes count as simultaneous while no gateway
+    copies the topic, and then raise the alarm shared_topic_loss.
   - A value that crossed while a broker was disconnected wins over one from that broker's queue, such as a will, with the
     alarm shared_topic_loss. Subscribers get the queued one, and then the winner again if it has at most 512 bytes.
     The queued one wins if the topic has changed gateways since, or if the broker only stood still.
@@ -47,7 +48,8 @@ burst, and watches an empty listing for two minutes. Retained values can still d
 If a broker refuses a retained value or a deletion, the gateway sends the present one again, to that broker only. The
 pause grows from two seconds to a minute, or to four times the length of an attempt. It remembers 100,000 topics for
 each broker. When the topic changes gateways, refused deletions and values of known devices are forgotten. A broker
-reports no refusal with QoS 0 or MQTT 3.1.1, so such a value waits for the next comparison.
+reports no refusal with QoS 0 or MQTT 3.1.1, so such a value waits for the next comparison. A value that a client
+wrote at that broker, and that the gateway did not see, stays as a conflict.
 
 "turnout topic show" warns of conflicts, refused values and missed deletions.`
 	return c

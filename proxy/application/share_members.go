@@ -249,6 +249,13 @@ func (sh *Share) writeMembers(ctx context.Context) bool {
 	return true
 }
 
+func (m *member) noteUndecided(topic string) {
+	if m.undecided == nil {
+		m.undecided = map[string]bool{}
+	}
+	m.undecided[topic] = true
+}
+
 // describeUndecided names a topic, so that the operator can publish or delete its value.
 func (m *member) describeUndecided() string {
 	if !m.undecided[m.example] {

@@ -27,6 +27,7 @@ type lastWrite struct {
 	origin  *leg
 	at      time.Time
 	sum     uint32 // of the payload
+	former  uint32 // sum of the message before it; 0 if there was none
 	deletes bool
 	queued  bool // it had QoS 1, so a broker would queue the writer's next one for the gateway
 	// repeat is the message without its retain flag, or nil. See [Share.demoteStaleValue].
@@ -61,7 +62,7 @@ func (sh *Share) noteValue(from *leg, p *packet.Publish) {
 		sh.written = map[string]lastWrite{}
 	}
 	sh.written[string(p.Topic)] = lastWrite{
-		from, time.Now(), crc32.ChecksumIEEE(p.Payload), len(p.Payload) == 0, p.QoS > 0, sh.keepValue(p),
+		from, time.Now(), crc32.ChecksumIEEE(p.Payload), sh.written[string(p.Topic)].sum, len(p.Payload) == 0, p.QoS > 0, sh.keepValue(p),
 	}
 }
 

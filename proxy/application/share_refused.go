@@ -33,7 +33,14 @@ type refusedValue struct {
 	origin  *leg
 	sent    time.Time
 	sum     uint32 // of the payload
+	former  uint32 // sum of the value that the member had before its first refusal
 	deletes bool
+}
+
+// mayBeOlderThan reports whether a client may have written a value at the member since. Access rules that refuse the
+// gateway's copies often hide such a write from it too.
+func (v refusedValue) mayBeOlderThan(stored storedValue) bool {
+	return len(stored.Payload) > 0 && stored.copied.IsZero() && !v.matches(stored) && crc32.ChecksumIEEE(stored.Payload) != v.former
 }
 
 func (v refusedValue) matches(stored storedValue) bool {
@@ -42,19 +49,24 @@ func (v refusedValue) matches(stored storedValue) bool {
 
 func (r *refusedValues) isEmpty() bool { return len(r.topics) == 0 }
 
-func (r *refusedValues) add(m *message) {
+// add keeps the former value of a topic that it knows already.
+func (r *refusedValues) add(m *message, former uint32) {
 	if r.isEmpty() {
 		r.topics, r.pause, r.retryAt = map[string]refusedValue{}, minRefusalPause, time.Now().Add(minRefusalPause)
 	}
-	if _, known := r.topics[string(m.Topic)]; known || len(r.topics) < maxMissedTopics {
-		r.topics[string(m.Topic)] = refusedValue{m.crossing.origin, m.arrived, crc32.ChecksumIEEE(m.Payload), len(m.Payload) == 0}
+	earlier, known := r.topics[string(m.Topic)]
+	if known {
+		former = earlier.former
+	}
+	if known || len(r.topics) < maxMissedTopics {
+		r.topics[string(m.Topic)] = refusedValue{m.crossing.origin, m.arrived, crc32.ChecksumIEEE(m.Payload), former, len(m.Payload) == 0}
 	}
 }
 
 // noteSent follows a retained copy that was not refused. With QoS 0, only the next listing shows whether it was stored.
 func (r *refusedValues) noteSent(m *message) {
 	if _, known := r.topics[string(m.Topic)]; known && m.QoS == 0 {
-		r.add(m)
+		r.add(m, 0)
 	} else if known {
 		delete(r.topics, string(m.Topic))
 	}
@@ -73,7 +85,7 @@ func (r *refusedValues) describe() string {
 // noteRefusedCopy schedules a retry if the copy, which may be nil, is retained.
 func (sh *Share) noteRefusedCopy(l *leg, m *message) {
 	if to := sh.members[l]; to != nil && m != nil && m.Retain {
-		to.refused.add(m)
+		to.refused.add(m, sh.written[string(m.Topic)].former)
 	}
 }
 
@@ -128,17 +140,25 @@ func (sh *Share) fetchRefused(
 	l *leg, refused map[string]refusedValue,
 ) (found []packet.Publish, postponed map[string]refusedValue) {
 	missing, written := map[string]refusedValue{}, map[*leg]int{}
+	own, err := sh.listAllValues(l)
+	if err != nil || sh.members[l] == nil {
+		return nil, refused
+	}
 	for topic, v := range refused {
-		if v.deletes { // no listing proves a deletion, because access rules can hide the value too
+		switch {
+		case v.matches(own[topic]), sh.touched[topic]:
+		case v.mayBeOlderThan(own[topic]):
+			sh.members[l].noteUndecided(topic)
+		case v.deletes: // no listing proves a deletion, because access rules can hide the value too
 			found = append(found, packet.Publish{Topic: []byte(topic), Retain: true})
-		} else {
+		default:
 			missing[topic] = v
 			written[v.origin]++
 		}
 	}
 	sources := slices.DeleteFunc(slices.Clone(sh.legs), func(other *leg) bool { return other == l })
 	slices.SortStableFunc(sources, func(a, b *leg) int { return written[b] - written[a] })
-	for _, source := range append([]*leg{l}, sources...) {
+	for _, source := range sources {
 		if len(missing) == 0 {
 			break
 		}
@@ -148,10 +168,8 @@ func (sh *Share) fetchRefused(
 			continue
 		}
 		for topic, v := range missing {
-			if !v.matches(stored[topic]) {
-				continue
-			}
-			if delete(missing, topic); source != l {
+			if v.matches(stored[topic]) {
+				delete(missing, topic)
 				found = append(found, stored[topic].Publish)
 			}
 		}

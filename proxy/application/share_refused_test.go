@@ -134,3 +134,20 @@ func TestLastingRefusalBacksOffAndOutlivesTheGateway(t *testing.T) {
 		}
 	})
 }
+
+func TestRetryKeepsAValueThatTheGatewayDidNotSee(t *testing.T) {
+	const topic = "devices/w/config"
+	for _, refused := range []string{"day", ""} {
+		for own, want := range map[string]string{"seen": refused, "unseen": "unseen"} {
+			runRefusals(t, func(t *testing.T, w *refusalWorld) {
+				w.west.write(topic, "seen", 1)
+				w.east.write(topic, refused, 1)
+				w.west.locked(func() { w.west.values[topic] = packet.Publish{Topic: []byte(topic), Payload: []byte(own), Retain: true} })
+				w.west.allow()
+				pass(3 * maxRefusalPause)
+				w.west.locked(func() { wantEqual(t, "value", string(w.west.values[topic].Payload), want) })
+				wantEqual(t, "a warning", findMember(w.share, "west").Warning != "", own == "unseen")
+			})
+		}
+	}
+}

@@ -34,10 +34,14 @@ func (sh *Share) demoteStaleValue(c *crossing) *packet.Publish {
 	k, m := c.receipt.link, sh.members[c.origin]
 	// Under a flood no ping finds the queue empty, so the link's age counts too.
 	wasQueued := c.QoS > 0 && k.sessionPresent && k.probe.proofs == 0 && time.Since(k.began) < sh.srv.timers.hold
-	if !c.Retain || !wasQueued || m.left.IsZero() {
+	if !c.Retain || !wasQueued {
 		return nil
 	}
 	last := sh.written[string(c.Topic)]
+	if m.left.IsZero() {
+		sh.reportRivalValue(c, last)
+		return nil
+	}
 	if last.origin == c.origin || last.at.Before(m.left) || last.at.After(k.began) {
 		return nil
 	}
@@ -47,4 +51,12 @@ func (sh *Share) demoteStaleValue(c *crossing) *packet.Publish {
 	const text = "had queued a retained value on %.128q during its outage; the value from %s counts as newer"
 	sh.noteLoss(m, fmt.Sprintf(text, c.Topic, last.origin.name))
 	return last.repeat
+}
+
+// reportRivalValue tells the operator if two members have queued different values while no gateway carried the topic.
+func (sh *Share) reportRivalValue(c *crossing, last lastWrite) {
+	if last.origin != c.origin && time.Since(last.at) < sh.srv.timers.hold && last.sum != crc32.ChecksumIEEE(c.Payload) {
+		const text = "had queued a retained value on %.128q, which replaces one from %s that may be newer"
+		sh.noteLoss(sh.members[c.origin], fmt.Sprintf(text, c.Topic, last.origin.name))
+	}
 }

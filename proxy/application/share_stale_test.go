@@ -1,6 +1,7 @@
 package application
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -33,6 +34,22 @@ func TestQueuedWillDoesNotReplaceANewerValue(t *testing.T) {
 
 			w.west.listLinks()[1].send(makeValue("back"))
 			expect("back", true)
+		})
+	}
+}
+
+func TestRivalValuesFromTwoQueuesAreReported(t *testing.T) {
+	for _, second := range []string{"day", "night"} {
+		runShare(t, "groups/#", func(t *testing.T, w *world, sh *Share, _ *broker) {
+			sh.Close()
+			for b, payload := range map[*broker]string{w.east: "day", w.west: second} {
+				b.behave(behaviour{queued: &packet.Publish{Topic: []byte("groups/scene"), Payload: []byte(payload), Retain: true, QoS: 1, ID: 1}})
+			}
+			next := w.gateways[1].OpenShare(sh.topic, sh.opts)
+			defer next.Close()
+			pass(time.Second)
+			told := findMember(next, "east").Loss + findMember(next, "west").Loss
+			wantEqual(t, "the operator is told", strings.Contains(told, "may be newer"), second == "night")
 		})
 	}
 }
