@@ -26,6 +26,7 @@ type storedValue struct {
 type lastWrite struct {
 	origin  *leg
 	at      time.Time
+	number  uint64 // of its crossing
 	sum     uint32 // of the payload
 	former  uint32 // sum of the message before it; 0 if there was none
 	deletes bool
@@ -41,7 +42,8 @@ type fillPlan struct {
 	hasLeftovers       bool     // the member has values that the others may have deleted
 }
 
-// noteValue remembers what a fill must know of a live retained message. The caller holds the session's lock.
+// noteValue remembers what a fill must know of a live retained message, just before its crossing starts. The caller
+// holds the session's lock.
 func (sh *Share) noteValue(from *leg, p *packet.Publish) {
 	// EMQX can acknowledge a rival's copy before it delivers the value that the copy has replaced, so spread misses that.
 	if last, m := sh.written[string(p.Topic)], sh.members[from]; last.origin != from && m.unsure.IsZero() &&
@@ -62,7 +64,8 @@ func (sh *Share) noteValue(from *leg, p *packet.Publish) {
 		sh.written = map[string]lastWrite{}
 	}
 	sh.written[string(p.Topic)] = lastWrite{
-		from, time.Now(), crc32.ChecksumIEEE(p.Payload), sh.written[string(p.Topic)].sum, len(p.Payload) == 0, p.QoS > 0, sh.keepValue(p),
+		origin: from, at: time.Now(), number: sh.arrivals + 1, sum: crc32.ChecksumIEEE(p.Payload),
+		former: sh.written[string(p.Topic)].sum, deletes: len(p.Payload) == 0, queued: p.QoS > 0, repeat: sh.keepValue(p),
 	}
 }
 

@@ -142,7 +142,9 @@ func TestRetryKeepsAValueThatTheGatewayDidNotSee(t *testing.T) {
 			runRefusals(t, func(t *testing.T, w *refusalWorld) {
 				w.west.write(topic, "seen", 1)
 				w.east.write(topic, refused, 1)
-				w.west.locked(func() { w.west.values[topic] = packet.Publish{Topic: []byte(topic), Payload: []byte(own), Retain: true} })
+				w.west.locked(func() {
+					w.west.values[topic] = packet.Publish{Topic: []byte(topic), Payload: []byte(own), Retain: true}
+				})
 				w.west.allow()
 				pass(3 * maxRefusalPause)
 				w.west.locked(func() { wantEqual(t, "value", string(w.west.values[topic].Payload), want) })

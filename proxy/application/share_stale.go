@@ -60,3 +60,15 @@ func (sh *Share) reportRivalValue(c *crossing, last lastWrite) {
 		sh.noteLoss(sh.members[c.origin], fmt.Sprintf(text, c.Topic, last.origin.name))
 	}
 }
+
+// hasRival reports whether an earlier value on a device's topic is still on its way, and may replace c at its own broker.
+// Such a copy can wait for seconds while the device is located.
+func (sh *Share) hasRival(c *crossing) bool {
+	last := sh.written[string(c.Topic)]
+	if sh.crossings.len() == 0 || last.number < (*sh.crossings.first()).number {
+		return false
+	}
+	earlier := sh.crossings.items[sh.crossings.head+int(last.number-(*sh.crossings.first()).number)]
+	return !earlier.isFinished() && (earlier.origin != c.origin || earlier.restates) &&
+		last.sum != crc32.ChecksumIEEE(c.Payload) && sh.srv.opts.Router.DeviceKey(string(c.Topic)) != ""
+}

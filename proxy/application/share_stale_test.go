@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/proxy/application/packet"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
 func TestQueuedWillDoesNotReplaceANewerValue(t *testing.T) {
@@ -52,4 +53,23 @@ func TestRivalValuesFromTwoQueuesAreReported(t *testing.T) {
 			wantEqual(t, "the operator is told", strings.Contains(told, "may be newer"), second == "night")
 		})
 	}
+}
+
+func TestLateCopyDoesNotReplaceANewerValueOfADevice(t *testing.T) {
+	runShare(t, "devices/+/state", func(t *testing.T, w *world, _ *Share, _ *broker) {
+		write := func(at *broker, id uint16, payload string) {
+			at.link().send(&packet.Publish{Topic: []byte(stateOfE), Payload: []byte(payload), Retain: true, QoS: 1, ID: id})
+		}
+		home := w.east.link()
+		write(w.west, 1, "older")
+		late := home.expectMessage("older")
+		write(w.east, 1, "newer")
+		pass(time.Millisecond)
+		home.acknowledge(late.ID)
+		home.acknowledge(home.expectMessage("newer").ID)
+		home.expectAck(mqtt.PUBACK, 1, 0)
+		write(w.east, 2, "newest")
+		home.expectAck(mqtt.PUBACK, 2, 0)
+		home.expectSilence()
+	})
 }
