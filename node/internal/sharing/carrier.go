@@ -59,9 +59,12 @@ type Carrier struct {
 	Tables *fsm.Tables
 	Peer   Peer
 	Open   func(*fsm.SharedTopic) *application.Share
+	// Reaches reports whether this gateway can log in at any member of a topic.
+	Reaches func(context.Context, *fsm.SharedTopic) bool
 
 	running, paused atomic.Bool
-	leaving         atomic.Bool  // see HandOver
+	leaving         atomic.Bool // see HandOver
+	stranded        atomic.Bool
 	yieldEnd        atomic.Int64 // Unix nanoseconds
 	closing         sync.WaitGroup
 	degraded        map[uint64]time.Time // since when, by topic; the goroutine of Run owns it
@@ -78,6 +81,7 @@ func (c *Carrier) Calls() map[string]peer.Call {
 		c.closeShare(id)
 		return rpc.None{}, nil
 	})
+	reachesCall.Serve(mux, c.answerReaches)
 	statusCall.Serve(mux, c.answerStatus)
 	return mux
 }
@@ -85,7 +89,8 @@ func (c *Carrier) Calls() map[string]peer.Call {
 func (c *Carrier) isWilling() bool { return c.canCarry() && !c.leaving.Load() }
 
 func (c *Carrier) canCarry() bool {
-	return c.running.Load() && !c.paused.Load() && !c.Peer.Detached() && time.Now().UnixNano() > c.yieldEnd.Load()
+	return c.running.Load() && !c.paused.Load() && !c.stranded.Load() && !c.Peer.Detached() &&
+		time.Now().UnixNano() > c.yieldEnd.Load()
 }
 
 // HandOver offers the topics to other gateways, and waits a moment for them. This one carries each topic until another asks
@@ -123,6 +128,7 @@ func (c *Carrier) Run(ctx context.Context) {
 	c.running.Store(true)
 	defer c.closing.Wait()
 	defer c.Pause()
+	c.closing.Go(func() { c.watchStranding(ctx) })
 	survey := survey{carrier: c, silent: map[fsm.GatewayID]int{}}
 	for ctx.Err() == nil {
 		t := c.Tables.Topology()

@@ -3,6 +3,7 @@ package sharing
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,6 +20,8 @@ type wiredPeer struct {
 	Peer
 	id  fsm.GatewayID
 	all map[fsm.GatewayID]*Carrier
+
+	reaches *atomic.Bool
 }
 
 func (p wiredPeer) ID() fsm.GatewayID      { return p.id }
@@ -47,7 +50,9 @@ func startCarriers(t *testing.T) (first, second *Carrier) {
 	all, ids := map[fsm.GatewayID]*Carrier{}, rankGateways([]fsm.GatewayID{"a", "b"}, rows.Topology().SharedTopics[0].ID)
 	for _, id := range ids {
 		rows.Write(&fsm.PutGateway{Gateway: fsm.Gateway{ID: id, Name: string(id), PeerAddress: "127.0.0.1:7400"}})
-		all[id] = &Carrier{Tables: rows.Tables, Peer: wiredPeer{id: id, all: all}, Open: open}
+		p := wiredPeer{id: id, all: all, reaches: new(atomic.Bool)}
+		reaches := func(context.Context, *fsm.SharedTopic) bool { return p.reaches.Load() }
+		all[id] = &Carrier{Tables: rows.Tables, Peer: p, Open: open, Reaches: reaches}
 	}
 	for _, id := range ids {
 		go all[id].Run(t.Context())

@@ -154,6 +154,9 @@ func (c *Carrier) raiseAlarms(t *fsm.Topology) {
 			}
 		}
 	}
+	if c.stranded.Load() && len(t.SharedTopics) > 0 {
+		degraded = append(degraded, "this gateway can use no broker, so others copy its topics; check its credentials, network and upstream.allow")
+	}
 	c.Peer.SetAlarm(peer.AlarmShareStopped, joinFew(stopped))
 	c.Peer.SetAlarm(peer.AlarmShareMember, joinFew(degraded))
 	c.Peer.SetAlarm(peer.AlarmShareLoss, joinFew(losses))

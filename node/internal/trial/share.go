@@ -78,6 +78,16 @@ func (t Trial) TryShare(ctx context.Context, topo *fsm.Topology, share *fsm.PutS
 	return problems
 }
 
+// ReachesMember reports whether this gateway can subscribe at any member of a shared topic.
+func (t Trial) ReachesMember(ctx context.Context, s *fsm.SharedTopic) bool {
+	topo := t.Tables.Topology()
+	usable := len(topo.LegsOf(s.Clusters))
+	for _, p := range t.TryShare(ctx, topo, &fsm.PutSharedTopic{Filter: s.Filter, Clusters: s.Clusters, Credential: s.Credential}) {
+		usable -= len(p.Members)
+	}
+	return usable > 0
+}
+
 // tryLeg tries the nodes of a member until one gives an answer.
 func (t Trial) tryLeg(ctx context.Context, c *fsm.Cluster, leg fsm.Leg, share *fsm.PutSharedTopic) (p ShareProblem) {
 	for _, node := range c.Nodes {
