@@ -24,16 +24,18 @@ type crossing struct {
 	retryFor       *leg // if set, the only member that gets a copy; see refusedValues
 	receipt        receipt
 	mark           mark
+	rivalled       time.Time // if set, the origin gets the message too; see Share.findRival
 	number         uint64
 	cost           int
 	copies         []*message
 	open           int  // unfinished copies
 	parked         bool // it has no copies yet; see loopWatch
-	restates       bool // the origin gets it too; see Share.hasRival
 	released       bool // the origin has its acknowledgement
 }
 
 func (c *crossing) isFinished() bool { return c.open == 0 && !c.parked }
+
+func (c *crossing) hasRival() bool { return !c.rivalled.IsZero() }
 
 func (c *crossing) isFor(l *leg) bool { return c.retryFor == nil || c.retryFor == l }
 
@@ -57,7 +59,7 @@ func (sh *Share) forwardNext(l *leg) bool {
 	c.mark = mark{time.Now(), append(earlier.earlier, l.place)}
 	newer := sh.demoteStaleValue(c)
 	if sh.members[l].received++; c.Retain {
-		c.restates = sh.hasRival(c)
+		c.rivalled = sh.findRival(c)
 		sh.noteValue(l, &c.Publish)
 	}
 	if sh.startCrossing(c); newer != nil {
@@ -138,7 +140,7 @@ func (sh *Share) spread(c *crossing) {
 			// The value of another writer is about to replace this one at its own broker. So it goes there again, and
 			// all members end with the same value.
 			other := to.values[string(c.Topic)]
-			if c.restates || c.Retain && other != nil && len(other.takenBy) == 0 && !bytes.Equal(other.Payload, c.Payload) {
+			if c.hasRival() || c.Retain && other != nil && len(other.takenBy) == 0 && !bytes.Equal(other.Payload, c.Payload) {
 				sh.addCopy(c, to.lane, l, mark{c.mark.sent.Add(time.Microsecond), c.mark.earlier})
 			}
 		case l.link == nil && l.retired, joinsAny(t, older, l.place):
@@ -253,7 +255,7 @@ func (sh *Share) aimAtDevice(key fsm.DeviceKey, m *message, places []fsm.Leg) (l
 	}
 	m.target = nil
 	for _, place := range places {
-		if l := sh.findLeg(place); l != nil && c.isFor(l) && (l != c.origin || repeats || c.restates) && !joinsAny(t, older, place) {
+		if l := sh.findLeg(place); l != nil && c.isFor(l) && (l != c.origin || repeats || c.hasRival()) && !joinsAny(t, older, place) {
 			if legs = append(legs, l); m.target == nil || l.link == nil {
 				m.target = l
 			}

@@ -61,14 +61,20 @@ func (sh *Share) reportRivalValue(c *crossing, last lastWrite) {
 	}
 }
 
-// hasRival reports whether an earlier value on a device's topic is still on its way, and may replace c at its own broker.
-// Such a copy can wait for seconds while the device is located.
-func (sh *Share) hasRival(c *crossing) bool {
+// findRival returns since when earlier values on a device's topic have been on their way to replace c at its own broker,
+// or zero. Such a copy can wait for seconds while the device is located. The repeat of c can then replace the writer's next
+// value in turn. That has a time limit, or a fast writer would be repeated for ever.
+func (sh *Share) findRival(c *crossing) time.Time {
 	last := sh.written[string(c.Topic)]
 	if sh.crossings.len() == 0 || last.number < (*sh.crossings.first()).number {
-		return false
+		return time.Time{}
 	}
-	earlier := sh.crossings.items[sh.crossings.head+int(last.number-(*sh.crossings.first()).number)]
-	return !earlier.isFinished() && (earlier.origin != c.origin || earlier.restates) &&
-		last.sum != crc32.ChecksumIEEE(c.Payload) && sh.srv.opts.Router.DeviceKey(string(c.Topic)) != ""
+	switch earlier := sh.crossings.items[sh.crossings.head+int(last.number-(*sh.crossings.first()).number)]; {
+	case earlier.isFinished(), sh.srv.opts.Router.DeviceKey(string(c.Topic)) == "":
+	case earlier.origin != c.origin && last.sum != crc32.ChecksumIEEE(c.Payload):
+		return c.mark.sent
+	case time.Since(earlier.rivalled) < sh.srv.timers.hold:
+		return earlier.rivalled
+	}
+	return time.Time{}
 }

@@ -1,6 +1,7 @@
 package application
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -71,5 +72,26 @@ func TestLateCopyDoesNotReplaceANewerValueOfADevice(t *testing.T) {
 		write(w.east, 2, "newest")
 		home.expectAck(mqtt.PUBACK, 2, 0)
 		home.expectSilence()
+	})
+}
+
+func TestRepeatsOfAFastWriterEnd(t *testing.T) {
+	runShare(t, "devices/+/state", func(t *testing.T, w *world, sh *Share, _ *broker) {
+		home := w.east.link()
+		w.west.link().send(&packet.Publish{Topic: []byte(stateOfE), Payload: []byte("rival"), Retain: true, QoS: 1, ID: 1})
+		pending, began := home.expectMessage("rival"), time.Now()
+		for id := uint16(1); ; id++ { // each value comes before the repeat of the last one is acknowledged
+			payload, isOver := fmt.Sprint(id), time.Since(began) >= sh.srv.timers.hold
+			home.send(&packet.Publish{Topic: []byte(stateOfE), Payload: []byte(payload), Retain: true, QoS: 1, ID: id})
+			pass(300 * time.Millisecond)
+			if home.acknowledge(pending.ID); id > 1 {
+				home.expectAck(mqtt.PUBACK, id-1, 0)
+			}
+			if isOver {
+				home.expectAck(mqtt.PUBACK, id, 0)
+				return
+			}
+			pending = home.expectMessage(payload)
+		}
 	})
 }
