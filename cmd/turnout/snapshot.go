@@ -184,9 +184,10 @@ algorithm 1 another node for a device without a binding.
 
 If the other installation shared topics, the restore needs one of two flags:
 
-  --resume-shared-topics  Its gateways are gone for good. These take over their sessions, which brokers keep for a day,
-                          and copy the queued messages. If a filter is shared here already, its messages since then
-                          come again, at every broker. If the old gateways return, both sides disconnect each other.
+  --resume-shared-topics  Its gateways are gone for good. The new gateways take over their sessions, which brokers
+                          keep for a day, and copy the queued messages. Messages that the new gateways have copied
+                          already come again, at every broker. If the old gateways return, both sides disconnect
+                          each other.
   --force                 It still runs, as in a rehearsal. Its sessions are not touched, and the topics are stopped
                           here unless they are shared already. You can restore again later to resume them.`,
 	}
