@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
@@ -37,21 +38,38 @@ type heapUse struct {
 	live      uint64 // after the last collection
 	unused    uint64 // garbage, and memory that was not given back
 	allocated uint64 // since the start
+	grown     uint64 // since the last collection
+	scanned   uint64 // the part of the heap that has pointers
 }
 
-func readHeap(into []metrics.Sample) heapUse {
-	for i, name := range []string{"/gc/heap/live:bytes", "/memory/classes/heap/objects:bytes", "/memory/classes/heap/free:bytes", "/gc/heap/allocs:bytes"} {
-		into[i].Name = name
+func readHeap() heapUse {
+	s := []metrics.Sample{
+		{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/free:bytes"},
+		{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/scan/heap:bytes"},
 	}
-	metrics.Read(into)
-	live, objects := into[0].Value.Uint64(), into[1].Value.Uint64()
-	return heapUse{live: live, unused: max(objects, live) - live + into[2].Value.Uint64(), allocated: into[3].Value.Uint64()}
+	metrics.Read(s)
+	live := s[0].Value.Uint64()
+	grown := max(s[1].Value.Uint64(), live) - live
+	return heapUse{live, grown + s[2].Value.Uint64(), s[3].Value.Uint64(), grown, s[4].Value.Uint64()}
+}
+
+// isSlowToCollect reports whether the heap has the pointers of very many sessions. The runtime starts a collection shortly
+// before its goal, and makes each goroutine that allocates help to reach it in time. That would pause the event loops.
+// So such a heap gets a distant goal, and boundHeap starts the collection long before it.
+func (h heapUse) isSlowToCollect() bool { return min(h.scanned, h.live) > heapSpare }
+
+// isDue reports whether a heap that is slow to collect has as much garbage as any other may have.
+func (h heapUse) isDue() bool {
+	return h.isSlowToCollect() && h.grown > h.live*uint64(gogcFor(h.live))/100
 }
 
 // chooseGOGC lets a small heap use heapSpare during a storm. It would otherwise be collected ten times a second.
 func (h heapUse) chooseGOGC(last heapUse) int {
 	if h.live < heapSpare && h.allocated-last.allocated >= stormBytes {
 		return int(min(stormGOGC, 100*heapSpare/max(h.live, 1)))
+	}
+	if h.isSlowToCollect() { // in coarse steps, because scanned changes all the time
+		return gogcFor(h.live) + leastGOGC*int(1+4*min(h.scanned, h.live)/h.live)
 	}
 	return gogcFor(h.live)
 }
@@ -66,10 +84,9 @@ func (h heapUse) wasteful(last heapUse, kept uint64) bool {
 func boundHeap(ctx context.Context, every time.Duration) {
 	percent := 100
 	defer debug.SetGCPercent(debug.SetGCPercent(percent))
-	samples := make([]metrics.Sample, 4)
 	kept := uint64(0)
 	for last := (heapUse{}); ; {
-		now := readHeap(samples)
+		now := readHeap()
 		if next := now.chooseGOGC(last); next != percent { // each change stops the world
 			percent = next
 			debug.SetGCPercent(percent)
@@ -77,8 +94,10 @@ func boundHeap(ctx context.Context, every time.Duration) {
 		kept = min(kept, now.unused)
 		if now.wasteful(last, kept) {
 			debug.FreeOSMemory()
-			now = readHeap(samples)
+			now = readHeap()
 			kept = now.unused
+		} else if now.isDue() {
+			runtime.GC()
 		}
 		last = now
 		select {

@@ -29,6 +29,24 @@ func TestGOGCInAStorm(t *testing.T) {
 	}
 }
 
+func TestHeapOfSessionsIsCollectedLongBeforeItsGoal(t *testing.T) {
+	const live = 1000 << 20
+	for _, c := range []struct {
+		scanned, grown uint64
+		gogc           int
+		due            bool
+	}{
+		{scanned: heapSpare, grown: live / 2, gogc: leastGOGC}, // tables
+		{scanned: live / 5, grown: live / 4, gogc: 50},
+		{scanned: live * 4 / 5, grown: live/4 + 1, gogc: 125, due: true},
+	} {
+		h := heapUse{live: live, scanned: c.scanned, grown: c.grown}
+		if h.chooseGOGC(h) != c.gogc || h.isDue() != c.due {
+			t.Errorf("%+v: GOGC %d, due %t", c, h.chooseGOGC(h), h.isDue())
+		}
+	}
+}
+
 // gogc is the percentage that the collector goes by now.
 func gogc() int {
 	s := []metrics.Sample{{Name: "/gc/gogc:percent"}}
@@ -40,16 +58,15 @@ func gogc() int {
 func TestBoundHeap(t *testing.T) {
 	const before = 77
 	defer debug.SetGCPercent(debug.SetGCPercent(before))
-	samples := make([]metrics.Sample, 4)
 	runtime.GC()
-	others := readHeap(samples).live // what other tests have left
+	others := readHeap().live // what other tests have left
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() { defer close(done); boundHeap(ctx, time.Millisecond) }()
 	follows := func(what string, holds func(live uint64) bool) {
 		t.Helper()
 		for limit := time.Now().Add(20 * time.Second); ; time.Sleep(time.Millisecond) {
-			live := readHeap(samples).live
+			live := readHeap().live
 			if holds(live) && gogc() == gogcFor(live) {
 				return
 			}
@@ -85,7 +102,7 @@ func TestWastefulHeap(t *testing.T) {
 		{live: 400 << 20, unused: 101 << 20, want: true},
 		{live: 400 << 20, unused: 101 << 20, allocated: quietBytes}, // devices connect
 	} {
-		if got := (heapUse{c.live, c.unused, last.allocated + c.allocated}).wasteful(last, c.kept); got != c.want {
+		if got := (heapUse{live: c.live, unused: c.unused, allocated: last.allocated + c.allocated}).wasteful(last, c.kept); got != c.want {
 			t.Errorf("%+v: %t", c, got)
 		}
 	}
@@ -97,7 +114,6 @@ var garbage []byte // a variable of the package, so that it is on the heap
 func TestQuietHeapIsGivenBack(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(10_000))
 	runtime.GC()
-	samples := make([]metrics.Sample, 4)
 	for range 64 {
 		garbage = make([]byte, leastUnused)
 	}
@@ -107,7 +123,7 @@ func TestQuietHeapIsGivenBack(t *testing.T) {
 	go func() { defer close(done); boundHeap(ctx, 5*time.Millisecond) }()
 	defer func() { cancel(); <-done }()
 	for limit := time.Now().Add(10 * time.Second); ; time.Sleep(5 * time.Millisecond) {
-		now := readHeap(samples)
+		now := readHeap()
 		if now.unused <= 32*leastUnused {
 			return
 		}
