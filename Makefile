@@ -209,7 +209,7 @@ scale-real: scale-programs
 	TMPDIR=/dev/shm $(SCALE) -gateways 20 -sessions 9000 -connect-rate 1600 -move 25000 -move-rate 1000 $(SCALEFLAGS)
 
 scale-simulated: scale-programs
-	$(SCALE) -simulated -sessions 1000000 -connect-rate 45000 -stop 40s -targets $(SCALEFLAGS)
+	$(SCALE) -simulated -sessions 1000000 -connect-rate 45000 -stop 40s -targets -favour $(SCALEFLAGS)
 
 image: build ## container image FROM scratch; needs a docker engine, Debian's ca-certificates (or CA_BUNDLE), no registry
 	@test -s $(CA_BUNDLE) || { echo "$(CA_BUNDLE) is not there: install ca-certificates, or name a file of PEM certificates by CA_BUNDLE"; exit 1; }

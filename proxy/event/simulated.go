@@ -36,14 +36,22 @@ func (l *Loop) dialSimulated(remote netip.AddrPort, h Handler) *Conn {
 	return c
 }
 
+// simulatedAccepts is about the most connections that a loop accepts in a round with epoll. The others wait outside the
+// loop, as in the kernel's queue, and not ahead of its sessions.
+const simulatedAccepts = 128
+
 // acceptSimulated starts or stops accepting simulated connections, if the process has any.
 func (ln *Listener) acceptSimulated(on bool) {
 	switch {
 	case seam.Sockets == nil:
 	case on:
+		posted := make(chan struct{}, simulatedAccepts*len(ln.group.loops))
 		seam.Sockets.Listen(func(fd int32, from netip.AddrPort) {
 			l := ln.group.loops[int(from.Port())%len(ln.group.loops)]
-			l.Post(func() { ln.take(l, arrival{socket: socket{fd: fd}, remote: from}) })
+			posted <- struct{}{}
+			if !l.Post(func() { <-posted; ln.take(l, arrival{socket: socket{fd: fd}, remote: from}) }) {
+				<-posted
+			}
 		})
 	default:
 		seam.Sockets.Listen(nil)

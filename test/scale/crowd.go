@@ -43,7 +43,7 @@ type backend struct {
 type tally struct {
 	closed, failed, wills int
 	closedBySecond        map[int64]int
-	longest               map[agent.Kind]time.Duration
+	spans                 map[agent.Kind][]span
 	arrivals              []time.Duration // at brokers, since began
 	began                 time.Time
 }
@@ -75,7 +75,7 @@ func (c *crowd) withLock(f func()) {
 }
 
 func newTally() tally {
-	return tally{closedBySecond: map[int64]int{}, longest: map[agent.Kind]time.Duration{}, began: time.Now()}
+	return tally{closedBySecond: map[int64]int{}, spans: map[agent.Kind][]span{}, began: time.Now()}
 }
 
 // serveLink follows the reports of one process until it ends.
@@ -109,7 +109,8 @@ func (c *crowd) noteReport(link *agent.Link, m agent.Message) {
 		if c.favour && m.Kind != agent.Stall && c.agents[link].Port != c.backends[0].port {
 			return
 		}
-		t.longest[m.Kind] = max(t.longest[m.Kind], time.Duration(m.Value)*time.Microsecond)
+		from, to := m.ReadSpan(time.Now())
+		t.spans[m.Kind] = append(t.spans[m.Kind], span{from, to})
 	}
 }
 

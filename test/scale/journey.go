@@ -14,8 +14,8 @@ import (
 	"github.com/turnout-mqtt/turnout/test/scale/agent"
 )
 
-// maxWork is the target for the CPU time of one round of an event loop.
-const maxWork = 50 * time.Millisecond
+// maxPause is the target for the time in which an event loop serves nothing new.
+const maxPause = 50 * time.Millisecond
 
 // journey takes the steps of a run.
 type journey struct {
@@ -83,7 +83,8 @@ func (j *journey) takeStep(s step) error {
 	j.printStep(s.name, time.Since(began), &t, before)
 	j.expect(t.closed == disconnects, "%s: %d disconnects, want %d", s.name, t.closed, disconnects)
 	j.expect(t.wills == 0 || s.wills, "%s: %d wills", s.name, t.wills)
-	j.expect(!j.targets || t.longest[agent.Work] <= maxWork, "%s: a round worked for %s", s.name, t.longest[agent.Work])
+	own := findLongestOwn(t.spans[agent.Pause], t.spans[agent.Stall])
+	j.expect(!j.targets || own <= maxPause, "%s: an event loop paused for %s", s.name, own)
 	return err
 }
 

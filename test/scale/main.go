@@ -38,7 +38,7 @@ func main() {
 	flag.DurationVar(&o.stop, "stop", 25*time.Second, "shutdown.timeout")
 	flag.DurationVar(&o.timeout, "timeout", 5*time.Minute, "limit for each step")
 	flag.BoolVar(&o.profile, "profile", false, "write a CPU profile of each gateway and step; use it with -keep")
-	flag.BoolVar(&o.targets, "targets", false, "also fail for a slow move, a wrong estimate or over 50 ms of work in a round")
+	flag.BoolVar(&o.targets, "targets", false, "also fail for a slow move, a wrong estimate or a pause of over 50 ms")
 	flag.BoolVar(&o.favour, "favour", false, "give gw-0 priority for the CPUs, and measure only its loops; needs root")
 	worker := flag.String("worker", "", "play devices and brokers for the driver at this socket")
 	sleeper := flag.String("sleeper", "", "measure the pauses of the host for the driver at this socket")

@@ -12,14 +12,13 @@ import (
 
 const legend = `seconds    until all devices are back and the webhook's receiver is right about each
 dropped    gaps in the event numbers at the receiver, so far (target 0)
-work       most CPU time in one round of an event loop, in ms (target 50)
-round      longest round less its wait for a CPU: work, locks and the Go scheduler, in ms
 pause      longest time in which a loop served nothing new, CPU starvation included, in ms
-host       longest pause of a real-time thread that only sleeps: the floor for any program here, in ms (needs root)
+host       longest stall of a real-time thread that only sleeps: the floor for any program here, in ms (needs root)
+own        longest pause without the stalls of the host during it, in ms (target 50)
 MB, peak   resident memory of the largest gateway process, now and since its start
 `
 
-const rowFormat = "%-8v %7v %11v %7v %8v %8v %7v %5v %5v %5v %5v %5v %5v\n"
+const rowFormat = "%-8v %7v %11v %7v %8v %8v %7v %5v %5v %5v %5v %5v\n"
 
 func (j *journey) describeRun() {
 	actual := "gateway processes, event loops, routing, relay, Raft, gossip, directory, hand-over, webhook"
@@ -32,18 +31,18 @@ func (j *journey) describeRun() {
 	fmt.Fprintf(j.out, "\n%d gateways with %d sessions each, on %d CPUs\nreal       %s\nsimulated  %s\n%s\n",
 		j.gateways, j.sessions, runtime.NumCPU(), actual, played, legend)
 	fmt.Fprintf(j.out, rowFormat,
-		"step", "seconds", "disconnects", "refused", "wills", "events", "dropped", "work", "round", "pause", "host", "MB", "peak")
+		"step", "seconds", "disconnects", "refused", "wills", "events", "dropped", "pause", "host", "own", "MB", "peak")
 }
 
 func (j *journey) printStep(name string, took time.Duration, t *tally, eventsBefore int) {
 	events, dropped := j.receiver.countEvents()
-	stall := "?"
-	if d, measured := t.longest[agent.Stall]; measured {
-		stall = fmt.Sprint(d.Milliseconds())
+	pauses, stalls, stall := t.spans[agent.Pause], t.spans[agent.Stall], "?"
+	if len(stalls) > 0 {
+		stall = fmt.Sprint(findLongestOwn(stalls, nil).Milliseconds())
 	}
 	fmt.Fprintf(j.out, rowFormat, name, int(took.Seconds()+0.5), t.closed, t.failed, t.wills, events-eventsBefore, dropped,
-		t.longest[agent.Work].Milliseconds(), t.longest[agent.Round].Milliseconds(), t.longest[agent.Pause].Milliseconds(),
-		stall, j.readMemory("VmRSS:"), j.readMemory("VmHWM:"))
+		findLongestOwn(pauses, nil).Milliseconds(), stall, findLongestOwn(pauses, stalls).Milliseconds(),
+		j.readMemory("VmRSS:"), j.readMemory("VmHWM:"))
 	if j.profile && len(t.arrivals) > 0 {
 		bySecond := make([]int, t.arrivals[len(t.arrivals)-1]/time.Second+1)
 		for _, at := range t.arrivals {

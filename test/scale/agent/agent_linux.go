@@ -43,8 +43,13 @@ func Start(firstSocket int32) (link *Link, sockets *Network, err error) {
 	return link, sockets, nil
 }
 
+// beginProfile ends the CPU profile, writes a heap profile, and begins the next CPU profile.
 func beginProfile(path string) {
 	pprof.StopCPUProfile()
+	if heap, err := os.Create(path + ".heap"); err == nil { // the next Create reports the error
+		_ = pprof.WriteHeapProfile(heap)
+		_ = heap.Close()
+	}
 	file, err := os.Create(path)
 	if err == nil {
 		err = pprof.StartCPUProfile(file)

@@ -25,10 +25,8 @@ const (
 	Closed                // its connection has ended or failed
 	AtBroker              // the broker at Port has accepted it
 	Will                  // its broker saw the connection end without a DISCONNECT
-	Pause                 // Value is microseconds for which a loop served nothing new, for any reason
-	Round                 // Value is microseconds of a round, less its thread's wait for a CPU
-	Work                  // Value is microseconds of CPU time in a round
-	Stall                 // Value is microseconds by which an idle real-time thread woke late
+	Pause                 // a span in which a loop served nothing new, for any reason
+	Stall                 // a span by which an idle real-time thread woke late
 )
 
 // Message is one order or report.
@@ -37,6 +35,21 @@ type Message struct {
 	Port  uint16
 	Value uint32
 }
+
+// DescribeSpan returns the report of a time span that ended at a Unix time in nanoseconds. Port has the low bits of that
+// time in milliseconds.
+func DescribeSpan(kind Kind, length time.Duration, end int64) Message {
+	return Message{kind, uint16(end / 1e6), uint32(length.Microseconds())}
+}
+
+// ReadSpan undoes DescribeSpan, for a span that ended within the minute before now.
+func (m Message) ReadSpan(now time.Time) (from, to time.Time) {
+	to = time.UnixMilli(now.UnixMilli() - int64(uint16(now.UnixMilli())-m.Port))
+	return to.Add(-time.Duration(m.Value) * time.Microsecond), to
+}
+
+// Pack returns the message as a link sends it, in big-endian order.
+func (m Message) Pack() uint64 { return uint64(m.Kind)<<48 | uint64(m.Port)<<32 | uint64(m.Value) }
 
 // flushPause lets messages share a system call.
 const flushPause = 5 * time.Millisecond
@@ -59,7 +72,7 @@ func (l *Link) Send(kind Kind, port uint16, value uint32) {
 	if len(l.out) == 0 {
 		time.AfterFunc(flushPause, l.flushMessages)
 	}
-	l.out = binary.BigEndian.AppendUint64(l.out, uint64(kind)<<48|uint64(port)<<32|uint64(value))
+	l.out = binary.BigEndian.AppendUint64(l.out, Message{kind, port, value}.Pack())
 }
 
 func (l *Link) flushMessages() {

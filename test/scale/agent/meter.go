@@ -1,0 +1,44 @@
+package agent
+
+import "time"
+
+const (
+	// probePause is the time between two tests of how soon a loop answers. They find pauses between its rounds.
+	probePause = 10 * time.Millisecond
+	// minReported keeps ordinary rounds off the link.
+	minReported = 5 * time.Millisecond
+)
+
+// Meter implements seam.Meter. It reports long rounds, and how long a posted function waits. That includes the loop's work,
+// locks, the garbage collector, and each wait for a Go processor or a CPU.
+type Meter struct {
+	link  *Link
+	began time.Time
+}
+
+// StartMeter measures the loop with this Post until the loop closes.
+func StartMeter(link *Link, post func(func()) bool) *Meter {
+	m := &Meter{link: link}
+	go m.probeLoop(post)
+	return m
+}
+
+func (m *Meter) BeginRound() { m.began = time.Now() }
+
+func (m *Meter) EndRound() { m.reportPause(m.began) }
+
+func (m *Meter) reportPause(began time.Time) {
+	if now := time.Now(); now.Sub(began) >= minReported {
+		report := DescribeSpan(Pause, now.Sub(began), now.UnixNano())
+		m.link.Send(report.Kind, report.Port, report.Value)
+	}
+}
+
+// probeLoop runs until the loop closes.
+func (m *Meter) probeLoop(post func(func()) bool) {
+	for range time.Tick(probePause) {
+		if asked := time.Now(); !post(func() { m.reportPause(asked) }) {
+			return
+		}
+	}
+}
