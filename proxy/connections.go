@@ -3,6 +3,7 @@ package proxy
 import (
 	"fmt"
 	"log/slog"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -91,6 +92,9 @@ func (g *Gateway) keepConnectionLog() {
 		clear(batch)
 		batch = batch[:0]
 		g.notes.empty.Put(&batch)
+		if len(g.notes.batches) > 0 {
+			runtime.Gosched() // the loop that woke this goroutine waits behind it
+		}
 	}
 }
 

@@ -66,7 +66,7 @@ func (p *partition) serveHolder(ctx context.Context, id fsm.GatewayID, conn net.
 	if h == nil {
 		return
 	}
-	for {
+	for t := (turns{}); ; t.countStep() {
 		m, err := readMessage(in)
 		if err != nil {
 			break

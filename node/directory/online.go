@@ -60,6 +60,7 @@ func (p *presence) reportOnline(s *session.Session, e onlineEvent) {
 }
 
 func (p *presence) sendOnline(s *session.Session, e onlineEvent) {
+	p.streams.turns.countStep()
 	p.Reporter.ReportDevice(true, new(p.describeSession(s, reasonAccepted, e.at)))
 }
 

@@ -206,7 +206,9 @@ func (p *partition) removeEntry(e *entry) {
 }
 
 func (p *partition) removeEntries(selected func(*entry) bool) {
+	var t turns
 	for _, e := range p.entries {
+		t.countStep()
 		for ; e != nil; e = e.next {
 			if selected(e) {
 				p.removeEntry(e)

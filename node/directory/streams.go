@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"bufio"
 	"context"
 	"net"
 	"sync"
@@ -17,6 +18,7 @@ type streams struct {
 	to   map[fsm.GatewayID]*stream
 	// repaired says that the next snapshot follows a fault or a new view, and not just an upgrade.
 	repaired bool
+	turns    turns
 }
 
 type stream struct {
@@ -41,6 +43,7 @@ func (ss *streams) findTargets(r *record) (targets [2]fsm.GatewayID) {
 
 // sendRecord queues a message about a record. Takeover and offline events wait only for puts and queries.
 func (ss *streams) sendRecord(k kind, r *record) {
+	ss.turns.countStep()
 	for _, id := range ss.findTargets(r) {
 		if s := ss.to[id]; s != nil && s.out != nil {
 			s.out.add(message{kind: k, record: *r})
@@ -151,18 +154,45 @@ func (p *publisher) runStream(ctx context.Context, id fsm.GatewayID, s *stream) 
 	defer p.inbox.post(input{task: func() { p.streams.detachOutbox(id, s) }})
 	out.send(message{kind: kindHello, number: p.epoch})
 	for {
+		batch, err := p.readBatch(in)
+		if len(batch) > 0 {
+			p.inbox.post(input{task: func() { p.handleBatch(id, s, out, batch) }})
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// readBatch returns the messages of an owner that have arrived together. A lost gateway causes millions, and the event loops
+// would wait for the inbox if each were posted alone. A takeover does not wait for the publisher.
+func (p *publisher) readBatch(in *bufio.Reader) (batch []message, _ error) {
+	for more := true; more; more = hasWholeMessage(in) {
 		switch m, err := readMessage(in); {
 		case err != nil:
-			return err
-		case m.kind == kindWelcome:
-			p.inbox.post(input{task: func() { p.streams.attachOutbox(id, s, out) }})
-		case m.kind == kindMarker: // the inbox puts the echo behind the sessions that have begun
-			echo := func() { out.send(message{kind: kindEcho, number: m.number}) }
-			p.inbox.post(input{task: func() { p.whenWhole(echo) }})
+			return batch, err
 		case m.kind == kindYield:
 			p.yieldSession(&m.record)
+		default:
+			if batch == nil {
+				batch = make([]message, 0, 1+in.Buffered()/sessionBytes)
+			}
+			batch = append(batch, m)
+		}
+	}
+	return batch, nil
+}
+
+func (p *publisher) handleBatch(id fsm.GatewayID, s *stream, out *outbox, batch []message) {
+	for i := range batch {
+		p.streams.turns.countStep()
+		switch m := &batch[i]; {
+		case m.kind == kindWelcome:
+			p.streams.attachOutbox(id, s, out)
+		case m.kind == kindMarker: // the inbox puts the echo behind the sessions that have begun
+			p.whenWhole(func() { out.send(message{kind: kindEcho, number: m.number}) })
 		case p.presence != nil:
-			p.inbox.post(input{task: func() { p.applyNotice(id, &m) }})
+			p.applyNotice(id, m)
 		}
 	}
 }

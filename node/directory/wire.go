@@ -92,6 +92,13 @@ func (m *message) appendTo(b []byte) []byte {
 
 func newReader(r io.Reader) *bufio.Reader { return bufio.NewReaderSize(r, max(maxMessage, 16<<10)) }
 
+// hasWholeMessage reports whether readMessage would return without waiting.
+func hasWholeMessage(r *bufio.Reader) bool {
+	b, _ := r.Peek(r.Buffered())
+	size, n := binary.Uvarint(b[min(1, len(b)):])
+	return n > 0 && size <= uint64(len(b)-1-n)
+}
+
 func readMessage(r *bufio.Reader) (m message, err error) {
 	first, err := r.ReadByte()
 	if err != nil {
@@ -171,6 +178,7 @@ func (o *outbox) writeQueued(ctx context.Context, conn net.Conn) {
 	defer o.close()
 	lazy := time.NewTimer(lazyWait)
 	defer lazy.Stop()
+	var written []byte                                               // the buffer of the last round
 	for ; ; lazy.Reset(sleep.UntilRound(lazyWait - time.Second/2)) { // rounding adds at most half a second
 		select {
 		case <-ctx.Done():
@@ -180,10 +188,10 @@ func (o *outbox) writeQueued(ctx context.Context, conn net.Conn) {
 		}
 		o.mu.Lock()
 		chunks, last := o.full, o.queued
-		o.full, o.queued = nil, nil
+		o.full, o.queued, written = nil, written[:0], nil
 		o.mu.Unlock()
 		if len(last) > 0 {
-			chunks = append(chunks, last)
+			chunks, written = append(chunks, last), last
 		}
 		for _, b := range chunks {
 			conn.SetWriteDeadline(time.Now().Add(writeTimeout))

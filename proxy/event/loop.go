@@ -47,8 +47,9 @@ type Loop struct {
 	acceptedFrom netip.AddrPort
 	lastNewConn  time.Time // when the loop last accepted or dialled
 
-	asleep  atomic.Bool // the poller may be waiting
-	waiting atomic.Bool // posted is not empty
+	asleep  atomic.Bool    // the poller may be waiting
+	waiting atomic.Bool    // posted is not empty
+	wakers  sync.WaitGroup // still need the poller; it grows only under mu, before closed
 
 	mu      sync.Mutex // guards the four below
 	posted  []func()
@@ -96,8 +97,7 @@ func (l *Loop) Post(f func()) bool {
 	}
 	l.posted = append(l.posted, f)
 	l.waiting.Store(true)
-	l.wake()
-	l.mu.Unlock()
+	l.unlockAndWake()
 	return true
 }
 
@@ -108,19 +108,24 @@ func (l *Loop) IsBehind() bool {
 	return len(l.posted) > 2*maxPosted
 }
 
-// wake gets the loop out of its wait. It is called with mu held, so that the poller is not closed meanwhile.
-func (l *Loop) wake() {
-	if l.asleep.CompareAndSwap(true, false) {
-		l.poll.wake()
+// unlockAndWake releases mu, and then gets the loop out of its wait. The kernel often lets the woken thread run at once,
+// in place of the caller. The loop would then wait for the lock until the caller gets a CPU again.
+func (l *Loop) unlockAndWake() {
+	if l.closed || !l.asleep.CompareAndSwap(true, false) {
+		l.mu.Unlock()
+		return
 	}
+	l.wakers.Add(1)
+	l.mu.Unlock()
+	l.poll.wake()
+	l.wakers.Done()
 }
 
 func (l *Loop) stop() {
 	l.mu.Lock()
 	l.stopped = true
 	l.waiting.Store(true)
-	l.wake()
-	l.mu.Unlock()
+	l.unlockAndWake()
 }
 
 // run is the loop's goroutine.
@@ -135,9 +140,8 @@ func (l *Loop) run() {
 	l.conns.each(func(c *Conn) { c.Close() })
 	l.dropSpares()
 	l.batch.close()
-	l.mu.Lock()
+	l.wakers.Wait()
 	l.poll.close()
-	l.mu.Unlock()
 }
 
 // serveRound serves the events, then the connections that asked for another call, once each, then what was posted and

@@ -22,7 +22,7 @@ func newPoller(portable bool) (*poller, error) {
 	return p, nil
 }
 
-// wait waits for events, for l.wake, or for d to pass; a negative d does not pass.
+// wait waits for events, for l.unlockAndWake, or for d to pass; a negative d does not pass.
 func (p *poller) wait(l *Loop, d time.Duration) {
 	l.countRound()
 	switch {

@@ -65,8 +65,18 @@ func (g *Group) setSpareProcessor(spare bool) {
 	case g.hasSpare.Swap(spare) == spare:
 	case spare:
 		// The loops keep their processors, so the garbage collector and all other goroutines need the spare ones.
-		runtime.GOMAXPROCS(len(g.loops) + max(1, len(g.loops)/2))
+		runtime.GOMAXPROCS(countProcessors(len(g.loops)))
 	default:
 		runtime.GOMAXPROCS(len(g.loops))
 	}
+}
+
+// countProcessors returns the number of Go processors, including the spare ones. The collector takes a quarter of them.
+// With 3 or 6, it takes that as a share of each processor's time, and keeps a loop waiting until it has had its share.
+func countProcessors(loops int) int {
+	n := loops + max(1, loops/2)
+	if n == 3 || n == 6 {
+		n++
+	}
+	return n
 }

@@ -7,7 +7,7 @@ import (
 )
 
 func TestSpareProcessorFollowsTheLoad(t *testing.T) {
-	for loops, spares := range map[int]int{1: 1, 8: 4} {
+	for loops, spares := range map[int]int{1: 1, 2: 2, 4: 3, 8: 4} {
 		checkSpareProcessors(t, loops, spares)
 	}
 }

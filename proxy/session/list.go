@@ -2,6 +2,7 @@ package session
 
 import (
 	"iter"
+	"runtime"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -52,6 +53,9 @@ func (t *Table) Scan(after uint64, withLeft bool) iter.Seq[*Session] {
 				if !yield(s) {
 					return
 				}
+			}
+			if len(rest) > ScanBatch {
+				runtime.Gosched() // an event loop may be waiting for this processor, or for the lock that was just released
 			}
 		}
 	}
