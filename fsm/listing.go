@@ -46,6 +46,9 @@ func (t *Tables) Devices(after DeviceKey, limit int, f DeviceFilter) (page []Dev
 			if len(page) == limit {
 				return page, page[limit-1].Key
 			}
+			if page == nil { // a move lists millions, and growing each page would multiply the garbage
+				page = make([]Device, 0, min(limit, MaxBatch, t.Len()))
+			}
 			r, _ := decodeRecord(s.page.record(it.at), false)
 			page = append(page, r.device(DeviceKey(recordKey(s.page.record(it.at)))))
 		}

@@ -114,7 +114,7 @@ func (w *worker) chooseBatch(ctx context.Context, m *fsm.Move, keys []fsm.Device
 		connected := len(state.Places) > 0
 		if state.Unsure {
 			w.noteOpenQuestion(keys[b.used:])
-			b.wait = glance
+			b.wait = quickLook // awaitGateways pauses if the gateway stays silent
 			break
 		}
 		if onlyConnected && !connected {

@@ -94,13 +94,16 @@ func (l *Locator) startPause(id fsm.GatewayID, err error, asked time.Time) silen
 	if !timedOut && !errors.Is(err, rpc.ErrUnreachable) {
 		return silence{}
 	}
+	alive := l.Gateways.Alive(id)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := silence{until: asked.Add(SilentPause)}
 	if last := l.silent[id]; timedOut && !last.slow.IsZero() && asked.Sub(last.until) < slowTime {
 		s.slow = last.slow
 	} else if timedOut { // a timeout of long ago does not count, because the gateway may have recovered since
-		s.slow = asked
+		if s.slow = asked; alive { // one late answer must not hold a move for the whole pause
+			s.until = asked
+		}
 	}
 	if l.silent == nil {
 		l.silent = map[fsm.GatewayID]silence{}

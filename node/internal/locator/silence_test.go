@@ -60,6 +60,7 @@ func TestWhatSilenceProves(t *testing.T) {
 		{name: "a refusal", err: fsm.ErrInvalid, unsure: true},
 		{name: "a partial answer", err: ErrPartial, unsure: true},
 		{name: "a timeout", err: errFrozen, unsure: true, skipped: true},
+		{name: "a first timeout in gossip", err: errFrozen, alive: true, unsure: true},
 		{name: "unreachable and gone", err: rpc.ErrUnreachable, skipped: true},
 		{name: "unreachable but in gossip", err: rpc.ErrUnreachable, alive: true, unsure: true, skipped: true},
 		{name: "unreachable during an upgrade", err: rpc.ErrUnreachable, upgrading: true, unsure: true},
@@ -94,6 +95,19 @@ func TestOnlyLastingTimeoutsCountAsAStop(t *testing.T) {
 		}
 		if time.Sleep(time.Hour); !g.isUnsure(t.Context()) {
 			t.Error("one timeout counts as a stop, because of timeouts long ago")
+		}
+	})
+}
+
+func TestSecondTimeoutStartsThePause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newLone(t, errFrozen)
+		g.alive = true
+		for range 4 {
+			g.isUnsure(t.Context())
+		}
+		if g.asked != 2 {
+			t.Errorf("asked %d times, want 2", g.asked)
 		}
 	})
 }
