@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"slices"
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -78,13 +79,17 @@ func (a *API) putCluster(ctx context.Context, in *putClusterInput) (*answer[clie
 	return out, nil
 }
 
-// awaitFirstNodes waits for the first result of discovery in a new cluster. Until then, its devices are refused.
-func (a *API) awaitFirstNodes(ctx context.Context, name fsm.ClusterName) {
+// awaitFirstNodes waits for the first result of discovery in new clusters. Until then, their devices are refused.
+func (a *API) awaitFirstNodes(ctx context.Context, names ...fsm.ClusterName) {
 	ctx, cancel := context.WithTimeout(ctx, a.opts.DiscoveryWait)
 	defer cancel()
 	var err error
 	for topo := a.tables.Topology(); err == nil; topo, err = a.tables.WaitTopology(ctx, topo) {
-		if c := topo.Cluster(name); c == nil || len(c.Nodes) > 0 || c.Trouble != "" {
+		isPending := func(name fsm.ClusterName) bool {
+			c := topo.Cluster(name)
+			return c != nil && len(c.Nodes) == 0 && c.Trouble == ""
+		}
+		if !slices.ContainsFunc(names, isPending) {
 			return
 		}
 	}

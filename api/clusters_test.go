@@ -17,13 +17,19 @@ func TestNewClusterWaitsForDiscovery(t *testing.T) {
 	c := g.client(t, "")
 	spec := client.ClusterSpec{Driver: "static", Addresses: map[string]string{"a": "127.0.0.1:1"}}
 	for name, result := range map[fsm.ClusterName]fsm.Command{
-		"found":  &fsm.UpdateNodes{Cluster: "found", Upsert: []fsm.NodeChange{tables.Up("a", "127.0.0.1:1")}},
-		"failed": &fsm.NoteDiscovery{Cluster: "failed", Trouble: "polls fail"},
+		"found":   &fsm.UpdateNodes{Cluster: "found", Upsert: []fsm.NodeChange{tables.Up("a", "127.0.0.1:1")}},
+		"applied": &fsm.UpdateNodes{Cluster: "applied", Upsert: []fsm.NodeChange{tables.Up("a", "127.0.0.1:2")}},
+		"failed":  &fsm.NoteDiscovery{Cluster: "failed", Trouble: "polls fail"},
 	} {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		t.Cleanup(cancel)
 		answered := make(chan error, 1)
 		go func() {
+			if name == "applied" {
+				_, err := fleetRig{g, t}.applyText(`clusters: {applied: {addresses: {a: "127.0.0.1:2"}}}`, client.ApplyOptions{})
+				answered <- err
+				return
+			}
 			_, err := c.PutCluster(ctx, string(name), spec, client.WriteOptions{})
 			answered <- err
 		}()

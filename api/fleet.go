@@ -139,10 +139,13 @@ func (a *API) applyFleet(ctx context.Context, in *applyFleetInput) (*answer[clie
 func (a *API) commitSteps(ctx context.Context, plan *fleetPlan) (index uint64, _ *problem) {
 	before, steps := plan.before, plan.steps
 	settingsVersion := before.Settings.Version
+	var added []fsm.ClusterName
 	for i, step := range steps {
 		switch c := step.command.(type) {
 		case *fsm.PutCluster:
-			c.IfVersion = new(clusterVersion(before, c.Name))
+			if c.IfVersion = new(clusterVersion(before, c.Name)); *c.IfVersion == 0 {
+				added = append(added, c.Name)
+			}
 		case *fsm.RemoveCluster:
 			c.IfVersion, c.Force = new(clusterVersion(before, c.Name)), c.Force && plan.in.Force
 		case *fsm.ReplaceRules:
@@ -161,5 +164,6 @@ func (a *API) commitSteps(ctx context.Context, plan *fleetPlan) (index uint64, _
 			settingsVersion = res.Version // policy and settings share it
 		}
 	}
+	a.awaitFirstNodes(ctx, added...)
 	return index, nil
 }
