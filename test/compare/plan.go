@@ -48,6 +48,7 @@ type part struct {
 
 var parts = []part{
 	{"throughput", measureThroughput},
+	{"tls-profile", profileHandshakes},
 	{"idle", measureIdleCPU},
 	{"own-core", measureOwnCore},
 	{"ports", measurePorts},

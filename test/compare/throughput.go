@@ -113,14 +113,18 @@ func (l workload) measureBaseline(ctx context.Context, w *world, r *report) (*re
 	return nil, nil
 }
 
-func (l workload) measure(ctx context.Context, w *world, r *report, round int, p *proxy, direct *result) error {
-	target := p.plain
-	if l.resumed {
-		target = p.resuming
-	} else if l.overTLS {
-		target = p.tls
+func (l workload) chooseTarget(p *proxy) string {
+	switch {
+	case l.resumed:
+		return p.resuming
+	case l.overTLS:
+		return p.tls
 	}
-	got, err := l.runAt(ctx, w, target, p)
+	return p.plain
+}
+
+func (l workload) measure(ctx context.Context, w *world, r *report, round int, p *proxy, direct *result) error {
+	got, err := l.runAt(ctx, w, l.chooseTarget(p), p)
 	if err != nil {
 		return err
 	}
