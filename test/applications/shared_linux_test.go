@@ -18,6 +18,7 @@ const (
 	roundTime = time.Second
 
 	groupFilter = "groups/#"
+	inboxFilter = "devices/+/inbox"
 	groupTopic  = "groups/all"
 	// wideWindow replaces Mosquitto's default of 20 unacknowledged messages for each connection.
 	wideWindow = "max_inflight_messages 1000\n"
@@ -57,10 +58,10 @@ func startShared(b *testing.B, settings string) (brokers []string, pid int) {
 }
 
 // startBridged returns three brokers. The first has a bridge to each other one, because a ring of bridges would loop.
-func startBridged(b *testing.B, settings string) []string {
+func startBridged(b *testing.B, filter, settings string) []string {
 	leaves := startBrokers(b, 2, settings)
 	for i, leaf := range leaves {
-		settings += fmt.Sprintf("connection b%d\naddress %s\ntopic %s both 1\n", i, leaf, groupFilter)
+		settings += fmt.Sprintf("connection b%d\naddress %s\ntopic %s both 1\n", i, leaf, filter)
 	}
 	return append(startBrokers(b, 1, settings), leaves...)
 }
@@ -124,9 +125,29 @@ func BenchmarkSharedRate(b *testing.B) {
 			brokers, pid := startShared(b, settings)
 			compareRates(b,
 				candidate{"turnout", startGroup(b, brokers), pid},
-				candidate{"bridges", startGroup(b, startBridged(b, settings)), 0})
+				candidate{"bridges", startGroup(b, startBridged(b, groupFilter, settings)), 0})
 		})
 	}
+}
+
+// BenchmarkSharedInboxRate is BenchmarkSharedRate for messages to single devices, with Mosquitto as installed. Each
+// broker has a device, and a publisher for the device at the next broker.
+func BenchmarkSharedInboxRate(b *testing.B) {
+	brokers := startBrokers(b, 3, nagle)
+	g := openGateway(b, brokers)
+	g.shareTopic(b, inboxFilter)
+	startRing := func(brokers []string) (flows []*flow) {
+		for i, broker := range brokers {
+			next := (i + 1) % len(brokers)
+			key := g.assignDevice(b, next)
+			flows = append(flows, newFlow(i, dialPublisher(b, broker), "devices/"+key+"/inbox"))
+			dialDevice(b, brokers[next], key, flows[i].topic, expectFlows(flows[i]))
+		}
+		return flows
+	}
+	compareRates(b,
+		candidate{"turnout", startRing(brokers), g.pid},
+		candidate{"bridges", startRing(startBridged(b, inboxFilter, nagle)), 0})
 }
 
 // stopwatch times the messages that are published at the first of three brokers.
@@ -188,7 +209,7 @@ func BenchmarkSharedLatency(b *testing.B) {
 	const perRound = int(roundTime / time.Millisecond)
 	brokers, _ := startShared(b, "")
 	shared := newStopwatch(b, brokers, b.N*rounds*perRound)
-	bridged := newStopwatch(b, startBridged(b, ""), b.N*rounds*perRound)
+	bridged := newStopwatch(b, startBridged(b, groupFilter, ""), b.N*rounds*perRound)
 	for range b.N * rounds {
 		shared.publish(perRound)
 		bridged.publish(perRound)
@@ -205,7 +226,7 @@ func BenchmarkSharedDirect(b *testing.B) {
 	for _, n := range []int{5, 50} {
 		brokers := startBrokers(b, n, "")
 		g := openGateway(b, brokers)
-		g.shareTopic(b, "devices/+/inbox")
+		g.shareTopic(b, inboxFilter)
 		c := candidate{name: fmt.Sprint("of", n), pid: g.pid}
 		for i := range 4 {
 			key := g.assignDevice(b, i+1)
