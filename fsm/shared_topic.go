@@ -48,6 +48,8 @@ type ShareMember struct {
 	// LossMillis is when messages were last lost here, in Unix milliseconds, and Loss says how.
 	LossMillis int64  `cbor:"6,keyasint,omitempty"`
 	Loss       string `cbor:"7,keyasint,omitempty"` // at most 512 bytes
+	// Held counts the messages for the broker that only the gateway has, in its memory. They are lost if that gateway fails.
+	Held uint64 `cbor:"8,keyasint,omitempty"`
 }
 
 // PutSharedTopic shares a filter, or changes the clusters and the credential of a shared one. It ends a stop.

@@ -137,7 +137,7 @@ const (
 	// This gateway took a message to or from an application in the last 10 minutes, and could not deliver it.
 	AlarmApplicationDropped = "application_dropped"
 
-	// A broker of a shared topic that this gateway forwards is unreachable, refuses the login or the filter, or may
+	// A broker of a shared topic that this gateway forwards is unreachable, refuses the login, the filter or copies, or may
 	// lack retained values, for 3 seconds.
 	AlarmShareMember = "shared_topic_member"
 	// A shared topic that this gateway forwards lost messages in the last 10 minutes.

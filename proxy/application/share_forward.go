@@ -312,10 +312,16 @@ func (sh *Share) finishCopy(m *message) {
 			if m.Retain {
 				to.refused.noteSent(m)
 			}
+			if m.QoS > 0 && to.refusal.topic == string(m.Topic) {
+				to.refusal = lastRefusal{}
+			}
 		}
 	}
 	if to := sh.members[m.target]; to != nil && m.Retain && to.values[string(m.Topic)] == m {
 		delete(to.values, string(m.Topic))
+	}
+	if to := sh.members[m.target]; to != nil && m.failure.reason == reasonBroker {
+		to.refusal = lastRefusal{string(m.Topic), time.Now()}
 	}
 	m.finished = true
 	c.open--

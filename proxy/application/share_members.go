@@ -49,6 +49,7 @@ type member struct {
 	unsure         time.Time           // when it may have missed a value without a sign; zero once that has led to a comparison
 	left           time.Time           // when the outage before this link began; zero without one
 	refused        refusedValues
+	refusal        lastRefusal
 	fillProblem    string
 	warning        string
 
@@ -85,6 +86,10 @@ func (sh *Share) addMember(l *leg) {
 		ShareMember: state, joined: joined, fresh: !joined, founder: len(stored.Members) == 0,
 		lane: fsm.DeviceKey(fmt.Sprint("\x00share", l.place)), values: map[string]*message{}, moved: time.Now(),
 		storeRate: rate.NewLimiter(fillRate*9/8, fillRate),
+	}
+	if m.Held > 0 {
+		sh.noteLoss(m, fmt.Sprintf("has probably missed %d or more messages, which a failed gateway held for it", m.Held))
+		m.Missed, m.Held = m.Missed+m.Held, 0
 	}
 	m.Outdated = m.Outdated || !joined
 	l.owesClean = !joined && !m.founder // a session from an earlier membership would replay old messages
@@ -220,14 +225,32 @@ func (sh *Share) saveMembers() {
 	}
 }
 
+// countHeld counts, for each member, the waiting copies that their origin would not send to the next gateway. The caller
+// holds the session's lock.
+func (sh *Share) countHeld() map[*leg]uint64 {
+	if sh.lateBytes == 0 {
+		return nil
+	}
+	held := map[*leg]uint64{}
+	for _, c := range sh.crossings.items[sh.crossings.head:] {
+		for _, m := range c.copies {
+			if c.released && !m.finished {
+				held[m.target]++
+			}
+		}
+	}
+	return held
+}
+
 // writeMembers reports whether there was anything to write. After a failure, the next call tries again.
 func (sh *Share) writeMembers(ctx context.Context) bool {
 	sh.mu.Lock()
 	note := &fsm.NoteSharedTopic{ID: sh.topic.ID, Stop: sh.stopReason}
-	hasSource := slices.ContainsFunc(sh.legs, sh.hasAllValues)
+	hasSource, held := slices.ContainsFunc(sh.legs, sh.hasAllValues), sh.countHeld()
 	for _, l := range sh.legs {
 		if m := sh.members[l]; m.joined || m.Missed > 0 {
 			state := m.ShareMember
+			state.Held = held[l]
 			if hasSource && !m.refused.isEmpty() { // the next gateway does not know the topics, so it must fill the member
 				state.Filled, state.Outdated = false, true
 			}
@@ -298,6 +321,7 @@ func (sh *Share) Status() ShareStatus {
 		case k.version != mqtt.V5:
 			out.Warning = "it only receives, because it lacks MQTT 5; messages that are published there do not cross"
 		}
+		out.Problem = cmp.Or(out.Problem, m.refusal.describe())
 		status.Members = append(status.Members, out)
 	}
 	return status

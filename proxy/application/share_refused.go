@@ -20,6 +20,20 @@ const (
 	maxRefusalPause = time.Minute
 )
 
+// lastRefusal is the last copy that a member has refused, retained or not. It counts as a problem until the member takes
+// a copy on that topic, or has refused none for longer than the pause between two retries.
+type lastRefusal struct {
+	topic string
+	at    time.Time
+}
+
+func (r lastRefusal) describe() string {
+	if time.Since(r.at) > 2*maxRefusalPause {
+		return ""
+	}
+	return fmt.Sprintf("it refuses copies, such as one on %.128q; check its access rules and limits", r.topic)
+}
+
 // refusedValues are the retained messages that one member has refused. The zero value is ready.
 type refusedValues struct {
 	topics  map[string]refusedValue

@@ -153,3 +153,15 @@ func TestRetryKeepsAValueThatTheGatewayDidNotSee(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusalIsAProblemUntilACopyArrives(t *testing.T) {
+	runRefusals(t, func(t *testing.T, w *refusalWorld) {
+		for i, refuses := range []bool{true, false} {
+			w.east.leg.publish(uint16(i+1), "groups/hall", "on")
+			pass(time.Second)
+			wantEqual(t, "west has a problem", findMember(w.share, "west").Problem != "", refuses)
+			wantEqual(t, "problem of north", findMember(w.share, "north").Problem, "")
+			w.west.allow()
+		}
+	})
+}

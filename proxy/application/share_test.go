@@ -160,6 +160,38 @@ func TestFrozenMemberDoesNotFillTheWindow(t *testing.T) {
 	})
 }
 
+func TestNextGatewayCountsTheMessagesThatAFailedOneHeld(t *testing.T) {
+	for _, fails := range []bool{true, false} {
+		runShare(t, "groups/#", func(t *testing.T, w *world, sh *Share, north *broker) {
+			const held = 5
+			for i := range uint16(held + smallestWindow - 1) {
+				w.east.link().publish(i+1, "groups/hall", fmt.Sprint(i))
+				w.west.link().acknowledge(w.west.link().expectMessage(fmt.Sprint(i)).ID)
+			}
+			pass(2 * time.Second)
+			for i := range uint16(held) {
+				w.east.link().expectAck(mqtt.PUBACK, i+1, 0)
+			}
+			w.east.link().expectSilence()
+			want := uint64(held)
+			if !fails { // before north has answered
+				for i := range held + smallestWindow - 1 {
+					north.link().acknowledge(north.link().expectMessage(fmt.Sprint(i)).ID)
+				}
+				pass(2 * time.Second)
+				want = 0
+			}
+			sh.end(endTakenOver) // it writes nothing more
+			sh.Close()
+			next := w.gateways[1].OpenShare(w.Topology().SharedTopic("groups/#"), sh.opts)
+			defer next.Close()
+			wantEqual(t, "missed by north", findMember(next, "north").Missed, want)
+			wantEqual(t, "the operator is told", strings.Contains(findMember(next, "north").Loss, "failed gateway"), fails)
+			wantEqual(t, "missed by west", findMember(next, "west").Missed, 0)
+		})
+	}
+}
+
 func TestShortOutageAfterAFightLosesNothing(t *testing.T) {
 	runShare(t, "groups/#", func(t *testing.T, w *world, _ *Share, north *broker) {
 		origin, listener := w.east.link(), north.link()
