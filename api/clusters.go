@@ -74,6 +74,10 @@ func (a *API) putCluster(ctx context.Context, in *putClusterInput) (*answer[clie
 	}
 	if before == nil {
 		a.awaitFirstNodes(ctx, name)
+		wait, _ := in.timeout() // the write has checked it
+		if nodes := a.tables.Topology().Index; wait > 0 && !in.DryRun && nodes > out.Body.Index && len(out.Body.Lagging) == 0 {
+			out.Body.Lagging = a.lagging(ctx, nodes, wait)
+		}
 	}
 	out.Body.Warning = warning
 	return out, nil

@@ -129,7 +129,7 @@ func (a *API) applyFleet(ctx context.Context, in *applyFleetInput) (*answer[clie
 		return nil, p
 	}
 	if wait > 0 && out.Index > 0 {
-		out.Lagging = a.lagging(ctx, out.Index, wait)
+		out.Lagging = a.lagging(ctx, max(out.Index, a.tables.Topology().Index), wait) // with the nodes of new clusters
 	}
 	return list(max(out.Index, plan.before.Index), out), nil
 }
