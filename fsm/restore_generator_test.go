@@ -394,7 +394,7 @@ func (o operator) makeNoteSharedTopic() Command {
 		for _, leg := range legs[:min(len(legs), MaxShareMembers)] {
 			note.Members = append(note.Members, ShareMember{
 				Leg: leg, Filled: o.oneIn(2), Outdated: o.oneIn(2), Missed: o.Uint64N(3), Dropped: o.Uint64N(3),
-				LossMillis: orZero(o, o.pickTime()), Loss: orZero(o, "the broker was down"),
+				LossMillis: orZero(o, o.pickTime()), Loss: orZero(o, "the broker was down"), Held: uint64(len(note.Members) % 2),
 			})
 		}
 	}

@@ -39,7 +39,8 @@ type Share struct {
 	written              map[string]lastWrite // by topic, as far as this gateway has seen
 	arrived              map[fsm.DeviceKey]arrival
 	loops                loopWatch
-	ticked, thawed       time.Time // see noteTick
+	ticked, thawed       time.Time     // see noteTick
+	saveNow              chan struct{} // wakes saveMembers
 	closing              bool
 	stopReason           string
 }
@@ -50,7 +51,9 @@ func (srv *Server) OpenShare(topic *fsm.SharedTopic, o ShareOptions) *Share {
 		Version: mqtt.V5, SessionExpiry: shareExpiry, ReceiveMaximum: prefetch,
 		ClientID: []byte(srv.opts.Tables.Topology().ShareClientID(topic)),
 	})
-	sh := &Share{session: s, opts: o, topic: topic, members: map[*leg]*member{}, ticked: time.Now()}
+	sh := &Share{
+		session: s, opts: o, topic: topic, members: map[*leg]*member{}, ticked: time.Now(), saveNow: make(chan struct{}, 1),
+	}
 	s.share, s.accepted, s.log = sh, true, srv.opts.Logger.With("shared_topic", topic.Filter)
 	s.subs.put(fsm.ApplicationFilter{Filter: topic.Filter, QoS: 1, NoLocal: true, RetainAsPublished: true, RetainHandling: 2})
 	s.updateLegs(srv.opts.Tables.Topology())

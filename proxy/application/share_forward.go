@@ -353,7 +353,7 @@ func (sh *Share) waitsOnlyForLate(c *crossing) bool {
 // that happens as soon as the origin's window is at stake, because a full window would stop the messages for all others.
 func (sh *Share) review(c *crossing) {
 	isPressing := c.receipt.qos == 0 || c.origin.unacked >= smallestWindow
-	if !c.released && sh.legsCtx.Err() == nil && (c.isFinished() || isPressing && sh.waitsOnlyForLate(c)) {
+	if !c.released && sh.legsCtx.Err() == nil && (c.isFinished() || isPressing && sh.waitsOnlyForLate(c) && sh.announceHold(c)) {
 		c.released = true
 		c.receipt.send()
 		c.origin.unacked--

@@ -50,6 +50,7 @@ type member struct {
 	left           time.Time           // when the outage before this link began; zero without one
 	refused        refusedValues
 	refusal        lastRefusal
+	hold           holdNotice
 	fillProblem    string
 	warning        string
 
@@ -88,7 +89,7 @@ func (sh *Share) addMember(l *leg) {
 		storeRate: rate.NewLimiter(fillRate*9/8, fillRate),
 	}
 	if m.Held > 0 {
-		sh.noteLoss(m, fmt.Sprintf("has probably missed %d or more messages, which a failed gateway held for it", m.Held))
+		sh.noteLoss(m, fmt.Sprintf("may have missed messages: a failed gateway held at least %d for it", m.Held))
 		m.Missed, m.Held = m.Missed+m.Held, 0
 	}
 	m.Outdated = m.Outdated || !joined
@@ -208,38 +209,31 @@ func (sh *Share) watchMembers() {
 		anyLate = anyLate || m.late
 	}
 	if anyLate {
-		for _, c := range slices.Clone(sh.crossings.items[sh.crossings.head:]) {
-			sh.review(c)
-		}
+		sh.reviewAll()
 		sh.changed.Broadcast()
 	}
 	sh.deliverMessages()
 }
 
+func (sh *Share) reviewAll() {
+	for _, c := range slices.Clone(sh.crossings.items[sh.crossings.head:]) {
+		sh.review(c)
+	}
+}
+
 // saveMembers keeps the tables up to date for the next gateway, until the Share ends.
 func (sh *Share) saveMembers() {
-	for wait := sh.srv.timers.retry; pause(sh.ctx, wait); {
+	for wait := sh.srv.timers.retry; ; {
+		select {
+		case <-sh.ctx.Done():
+			return
+		case <-sh.saveNow:
+		case <-time.After(wait):
+		}
 		if wait = sh.srv.timers.retry; sh.writeMembers(sh.ctx) {
 			wait = sh.srv.timers.check
 		}
 	}
-}
-
-// countHeld counts, for each member, the waiting copies that their origin would not send to the next gateway. The caller
-// holds the session's lock.
-func (sh *Share) countHeld() map[*leg]uint64 {
-	if sh.lateBytes == 0 {
-		return nil
-	}
-	held := map[*leg]uint64{}
-	for _, c := range sh.crossings.items[sh.crossings.head:] {
-		for _, m := range c.copies {
-			if c.released && !m.finished {
-				held[m.target]++
-			}
-		}
-	}
-	return held
 }
 
 // writeMembers reports whether there was anything to write. After a failure, the next call tries again.
@@ -250,7 +244,7 @@ func (sh *Share) writeMembers(ctx context.Context) bool {
 	for _, l := range sh.legs {
 		if m := sh.members[l]; m.joined || m.Missed > 0 {
 			state := m.ShareMember
-			state.Held = held[l]
+			state.Held = m.updateHold(held[l])
 			if hasSource && !m.refused.isEmpty() { // the next gateway does not know the topics, so it must fill the member
 				state.Filled, state.Outdated = false, true
 			}
@@ -268,7 +262,11 @@ func (sh *Share) writeMembers(ctx context.Context) bool {
 	defer cancel()
 	if _, err := sh.srv.opts.Log.Propose(ctx, note); err != nil {
 		sh.log.Debug("members of shared topic not stored", "error", err)
+		return true
 	}
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	sh.confirmHolds(note.Members)
 	return true
 }
 

@@ -192,6 +192,20 @@ func TestNextGatewayCountsTheMessagesThatAFailedOneHeld(t *testing.T) {
 	}
 }
 
+func TestTablesKnowOfAHoldBeforeTheOriginIsAcknowledged(t *testing.T) {
+	runShare(t, "groups/#", func(t *testing.T, w *world, sh *Share, north *broker) {
+		north.behave(behaviour{down: true})
+		pass(2 * time.Second)
+		for i := range uint16(smallestWindow) {
+			w.east.link().publish(i+1, "groups/hall", fmt.Sprint(i))
+			w.west.link().acknowledge(w.west.link().expectMessage(fmt.Sprint(i)).ID)
+		}
+		w.east.link().expect(mqtt.PUBACK)
+		stored, _ := w.Topology().SharedTopic("groups/#").Member(findMember(sh, "north").Leg)
+		wantEqual(t, "held", stored.Held, 1)
+	})
+}
+
 func TestShortOutageAfterAFightLosesNothing(t *testing.T) {
 	runShare(t, "groups/#", func(t *testing.T, w *world, _ *Share, north *broker) {
 		origin, listener := w.east.link(), north.link()
