@@ -5,6 +5,8 @@
 package scalehook
 
 import (
+	"time"
+
 	"github.com/turnout-mqtt/turnout/proxy/internal/seam"
 	"github.com/turnout-mqtt/turnout/test/scale/agent"
 )
@@ -14,10 +16,11 @@ func init() {
 	if err != nil {
 		panic(err)
 	}
-	if link != nil {
-		seam.MeterLoop = func(post func(func()) bool) seam.Meter { return agent.StartMeter(link, post) }
-	}
+	probePause := 40 * time.Millisecond // the run with real sockets has many gateways, whose probes add up
 	if sockets != nil {
-		seam.Sockets = sockets
+		seam.Sockets, probePause = sockets, 10*time.Millisecond
+	}
+	if link != nil {
+		seam.MeterLoop = func(post func(func()) bool) seam.Meter { return agent.StartMeter(link, post, probePause) }
 	}
 }

@@ -2,12 +2,8 @@ package agent
 
 import "time"
 
-const (
-	// probePause is the time between two tests of how soon a loop answers. They find pauses between its rounds.
-	probePause = 10 * time.Millisecond
-	// minReported keeps ordinary rounds off the link.
-	minReported = 5 * time.Millisecond
-)
+// minReported keeps ordinary rounds off the link.
+const minReported = 5 * time.Millisecond
 
 // Meter implements seam.Meter. It reports long rounds, and how long a posted function waits. That includes the loop's work,
 // locks, the garbage collector, and each wait for a Go processor or a CPU.
@@ -16,10 +12,11 @@ type Meter struct {
 	began time.Time
 }
 
-// StartMeter measures the loop with this Post until the loop closes.
-func StartMeter(link *Link, post func(func()) bool) *Meter {
+// StartMeter measures the loop with this Post until the loop closes. It tests how soon the loop answers after each
+// probePause, which finds the pauses between its rounds.
+func StartMeter(link *Link, post func(func()) bool, probePause time.Duration) *Meter {
 	m := &Meter{link: link}
-	go m.probeLoop(post)
+	go m.probeLoop(post, probePause)
 	return m
 }
 
@@ -35,7 +32,7 @@ func (m *Meter) reportPause(began time.Time) {
 }
 
 // probeLoop runs until the loop closes.
-func (m *Meter) probeLoop(post func(func()) bool) {
+func (m *Meter) probeLoop(post func(func()) bool, probePause time.Duration) {
 	for range time.Tick(probePause) {
 		if asked := time.Now(); !post(func() { m.reportPause(asked) }) {
 			return
