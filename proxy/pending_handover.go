@@ -38,6 +38,8 @@ func (p *pendingConn) handOver() {
 	}
 	if p.decision.Instead != nil {
 		info.StandbyOf = p.decision.Instead.ID
+	} else if p.key == "" && info.Away != session.AtHome {
+		info.Home = p.decision.Home().ID
 	}
 	keepAlive := p.keepAlive
 	if u.hasServerKeepAlive {

@@ -18,6 +18,7 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/connlog"
 	"github.com/turnout-mqtt/turnout/proxy/handover"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+	"github.com/turnout-mqtt/turnout/proxy/route"
 	"github.com/turnout-mqtt/turnout/proxy/session"
 	"github.com/turnout-mqtt/turnout/test/harness/tables"
 )
@@ -241,6 +242,26 @@ func TestInheritedSessionReturnsHome(t *testing.T) {
 		g.steady.SteadyAfter = time.Millisecond
 	}
 	x.start().finish()
+	expectEnd(t, d, nil)
+}
+
+func TestDeviceWithTooLongAKeyReturnsHome(t *testing.T) {
+	t.Parallel()
+	x, home := newLineage(t), newBrokerAt(t, "home", "127.0.0.128") // no other test takes its port there
+	home.stop()
+	x.AddCluster("north", 1, x.west.change(), home.change())
+	x.Write(&fsm.PutSettings{Unknown: &fsm.Policy{Kind: fsm.PolicyCluster, Cluster: "north"}})
+	owner, _ := route.Owners(x.Topology().Cluster("north"))
+	id := strings.Repeat("a", fsm.MaxKeyBytes+1)
+	for owner(fsm.DeviceKey(id)).Name != "home" {
+		id += "a"
+	}
+	d := x.start().connect(packet5(id), accept5)
+	x.change = func(g *Gateway) {
+		g.steady.Probe = func(context.Context, *fsm.Cluster, fsm.Node) bool { return true }
+		g.steady.SteadyAfter = time.Millisecond
+	}
+	x.start().finish() // the home must also survive an upgrade
 	expectEnd(t, d, nil)
 }
 

@@ -1,6 +1,7 @@
 package evict
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -23,7 +24,7 @@ type returns struct {
 	bind func(*session.Session)
 
 	mu   sync.Mutex          // guards sent
-	sent map[uint64]sentHome // by hash of the device key
+	sent map[uint64]sentHome // by hash of nameDevice
 }
 
 type sentHome struct {
@@ -50,17 +51,22 @@ func (r *returns) checkAway(c *candidate) (decision, bool) {
 	return d, true
 }
 
+// nameDevice returns the key of a device, or its client identifier if it has no key. Without either, no session waits for it.
+func nameDevice(s *session.Session) fsm.DeviceKey { return cmp.Or(s.Key, fsm.DeviceKey(s.ClientID())) }
+
 // findHome returns the node that a device belongs on, nil if its session may stay.
 func (r *returns) findHome(c *candidate) *fsm.Node {
 	view, away := r.view(), c.Away() != session.AtHome
 	switch {
-	case c.Key == "", !away && c.record.Version <= c.Index: // its routing knew the record
+	case nameDevice(c.Session) == "", !away && c.record.Version <= c.Index: // its routing knew the record
 		return nil
 	case away && c.record.Cluster == c.Place.Cluster && view.Evicted(&c.record) != nil:
 		r.bind(c.Session) // the brokers moved it before this gateway learned of their evacuation
 		return nil
 	case c.Away() == session.AtStandby:
 		return view.BackFrom(c.StandbyOf(), &c.record, c.Index)
+	case c.Key == "":
+		return view.Home(c.Place.Cluster, &fsm.Device{Binding: c.Home()}, 0, false)
 	}
 	if home := view.Home(c.Place.Cluster, &c.record, session.KeyHash(c.Key), away); home != nil && home.ID != c.Place.Node {
 		return home
@@ -72,14 +78,14 @@ func (r *returns) findHome(c *candidate) *fsm.Node {
 func (r *returns) countFailures(s *session.Session) uint8 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if last := r.sent[session.KeyHash(s.Key)]; s.Since().UnixNano()-last.at < int64(minBackoff) {
+	if last := r.sent[session.KeyHash(nameDevice(s))]; s.Since().UnixNano()-last.at < int64(minBackoff) {
 		return last.times
 	}
 	return 0
 }
 
 func (r *returns) rememberReturn(c *candidate) {
-	r.storeReturns(c.Key, c.now, r.countFailures(c.Session)+1)
+	r.storeReturns(nameDevice(c.Session), c.now, r.countFailures(c.Session)+1)
 }
 
 func (r *returns) storeReturns(key fsm.DeviceKey, at time.Time, times uint8) {
@@ -97,7 +103,7 @@ func (s *Scheduler) FailedReturns(one *session.Session) uint8 { return s.home.co
 // Inherited is Added for a session of the previous process. The device keeps its backoff.
 func (s *Scheduler) Inherited(one *session.Session, failedReturns uint8) {
 	if failedReturns > 0 {
-		s.home.storeReturns(one.Key, one.Since(), failedReturns)
+		s.home.storeReturns(nameDevice(one), one.Since(), failedReturns)
 	}
 	s.Added(one)
 }

@@ -112,7 +112,10 @@ func TestDevicesReturnFromTheStandby(t *testing.T) {
 			s := session.Info{Key: key, Version: 5, Index: h.Index(), Away: session.AtStandby, StandbyOf: west, Since: time.Now(), Place: at}
 			h.adopt(s)
 		}
-		h.after(time.Hour, "d", 0)
+		for _, id := range []string{"no key", ""} {
+			h.adopt(session.Info{ClientID: id, Version: 5, Index: h.Index(), Away: session.AtStandby, StandbyOf: west, Since: time.Now(), Place: at})
+		}
+		h.after(time.Hour, "", 0)
 		h.Assign("d-30", "south")
 		h.Write(&fsm.SwitchStandby{Cluster: "west", IfVersion: version})
 		pass(4 * time.Second)
@@ -120,6 +123,7 @@ func TestDevicesReturnFromTheStandby(t *testing.T) {
 			t.Errorf("%d devices of 30 have left the standby after 4 s, at 5 per second", n)
 		}
 		h.after(time.Minute, "d", 30)
+		h.after(0, "", 31) // with the one that has only a client identifier
 		h.wantReason("d-0", "return_from_standby: the device was sent back from the standby to the cluster west")
 	})
 }

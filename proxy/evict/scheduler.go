@@ -129,7 +129,7 @@ func (s *Scheduler) Added(added *session.Session) {
 		own := s.Tables.Topology().ClusterByID(added.StandbyOf())
 		away = own != nil && !own.OnStandby
 	}
-	if added.Key != "" && (away || s.missedOrder(added)) || added.Index < s.nodes.changed.Load() {
+	if away && nameDevice(added) != "" || added.Key != "" && s.missedOrder(added) || added.Index < s.nodes.changed.Load() {
 		s.needsScan.Store(true)
 		s.Wake()
 	}

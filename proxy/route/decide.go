@@ -161,7 +161,7 @@ func Decide(v *View, req *Request, health Health, limit int) (d Decision) {
 		d.moved = d.binds && (strays || once || v.Evicted(dev) != nil)
 	}
 	d.orderNodes(cv, pin, binding, req.Hash, health, max(1, min(limit, MaxCandidates)))
-	if d.binds && !cv.cluster.Spec.NotSticky {
+	if (d.binds || req.KeyTooLong) && !cv.cluster.Spec.NotSticky {
 		d.home = d.owner
 	}
 	d.binds = d.binds && !req.recordFull

@@ -1,6 +1,10 @@
 package session
 
-import "github.com/cespare/xxhash/v2"
+import (
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+)
 
 // profile holds values that many sessions have in common, so that each needs only one pointer for them. It never changes.
 type profile struct {
@@ -8,11 +12,12 @@ type profile struct {
 	username  string // empty with userIsKey
 	userIsKey bool
 	keepAlive uint16
+	home      fsm.NodeID
 }
 
 // findProfile returns the profile of a recent session if that is equal, or else a new one.
 func (t *Table) findProfile(i *Info) *profile {
-	want := profile{table: t, userIsKey: i.Username == string(i.Key), keepAlive: i.KeepAlive}
+	want := profile{table: t, userIsKey: i.Username == string(i.Key), keepAlive: i.KeepAlive, home: i.Home}
 	if !want.userIsKey {
 		want.username = i.Username
 	}

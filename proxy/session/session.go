@@ -56,6 +56,8 @@ type Info struct {
 	KeepAlive uint16 // seconds; the broker's value if its CONNACK has one
 	// Detailed says that Username, KeepAlive and the message counts are right. Older releases do not hand them over.
 	Detailed bool
+	// Home is the node that a device without a key could not use, or 0. Other devices have it in their record or key.
+	Home fsm.NodeID
 }
 
 // Session is a connected device. There is one for each device, so it holds its Info in a packed form. The exported
@@ -158,6 +160,9 @@ func (s *Session) Away() Away { return Away(s.flags & flagsAway) }
 
 // StandbyOf returns the cluster at whose standby the session is, 0 for none.
 func (s *Session) StandbyOf() fsm.ClusterID { return s.details.standbyOf }
+
+// Home returns [Info.Home].
+func (s *Session) Home() fsm.NodeID { return s.home }
 
 // Username returns the user name of the CONNECT.
 func (s *Session) Username() string {
