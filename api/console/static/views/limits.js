@@ -54,7 +54,7 @@ const offences = {
 
 /** @type {{name: string, kind?: string, cell: (o: Offender) => unknown}[]} */
 const columns = [
-  { name: 'Device', kind: 'name', cell: o => o.key ? deviceLink(o.key) : deviceName(o.client_id) },
+  { name: 'Device', kind: 'name', cell: o => o.key ? deviceLink(o.key) : h('span', { class: 'key' }, deviceName(o.client_id)) },
   { name: 'Problem', cell: o => offences[o.limit]?.[0] || o.limit },
   { name: 'Action', cell: o => `${o.limit === 'bytes' ? bytes(o.count) : count(o.count, offences[o.limit]?.[1] || 'time')} ${o.action}` },
   { name: 'For', cell: o => span(o.seconds) },
