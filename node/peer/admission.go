@@ -117,6 +117,13 @@ func (a *admission) admit(ctx context.Context, node *consensus, req joinRequest)
 	if err != nil {
 		return err
 	}
+	if known != nil {
+		// Raft takes no change before it has committed an entry in this term, and that may need the old address.
+		if a.established.Load() != node.CurrentTerm() && a.await(ctx, func() raft.Future { return node.Barrier(enqueueWait) }) != nil {
+			return link.Refuse(fsm.CodeNoLeader, "the leader's term has just begun")
+		}
+		defer node.transport.SuspendAddress(known.Address)()
+	}
 	change := func() raft.Future {
 		if known != nil && known.Suffrage == raft.Voter {
 			// This changes the address of a voter and nothing else. For a non-voter it would add a vote that nobody planned.

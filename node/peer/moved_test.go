@@ -1,8 +1,3 @@
-//go:build !race
-
-// When an address of the configuration changes, raft v1.8.0 writes followerReplication.peer under its lock while updateLastAppended reads the id in it
-// without; the id is the same before and after. The race detector rightly reports that, and it cannot be mended here.
-
 package peer
 
 import (

@@ -336,7 +336,7 @@ func TestSnapshotToLateJoiner(t *testing.T) {
 func TestMovedGateway(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 3)
-	f.adjust = patient // a leader that has not settled may change an address while it sends to it, in which raft v1.8.0 has a race (moved_test.go)
+	f.adjust = patient
 	for range 3 {
 		f.add()
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// RaftTransport is Raft's own transport with three changes.
+// RaftTransport is Raft's own transport with three changes, and with [RaftTransport.SuspendAddress].
 //
 // After each failed call Raft waits longer before the next one, up to 10 s, and nothing ends that wait early: a follower that is back gets no entries
 // for that long. Heartbeats never pause for more than half their timeout. So calls with entries wait here while a follower does not answer, until
@@ -34,6 +34,7 @@ type RaftTransport struct {
 
 	mu        sync.Mutex
 	followers map[raft.ServerID]*reachability
+	suspended raft.ServerAddress // empty: none
 }
 
 // reachability is whether a follower answers.
@@ -49,6 +50,8 @@ const maxSnapshotsSent = 2
 
 // RaftTimeout bounds one call of Raft's. So it also bounds how long an unanswered call can delay the shutdown.
 const RaftTimeout = 5 * time.Second
+
+var errSuspended = errors.New("append entries: the address of the other gateway is changing")
 
 var errUnwanted = errors.New("send snapshot: this gateway no longer leads the other one")
 
@@ -91,7 +94,26 @@ func (t *RaftTransport) AppendEntries(id raft.ServerID, address raft.ServerAddre
 	}
 	err := t.send(id, address, args, resp)
 	t.note(id, err != nil)
+	if err == nil && len(args.Entries) > 0 && t.isSuspended(address) {
+		return errSuspended
+	}
 	return err
+}
+
+// SuspendAddress makes calls with entries fail at a follower's old address until resume is called. Raft repeats them at the
+// new one. After a successful call, raft 1.8 reads the follower's record without its lock, while a change of the address
+// rewrites that record. Only one address can be suspended at a time.
+func (t *RaftTransport) SuspendAddress(old raft.ServerAddress) (resume func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.suspended = old
+	return func() { t.SuspendAddress("") }
+}
+
+func (t *RaftTransport) isSuspended(address raft.ServerAddress) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return address != "" && address == t.suspended
 }
 
 // InstallSnapshot implements raft.Transport.

@@ -166,3 +166,22 @@ func TestCallCommitsOnlyWhatItCovers(t *testing.T) {
 		t.Errorf("committed up to %d by a call that ends at 2", n)
 	}
 }
+
+func TestSuspendedAddressFailsOnlyEntries(t *testing.T) {
+	tr := &RaftTransport{
+		followers: map[raft.ServerID]*reachability{},
+		send: func(raft.ServerID, raft.ServerAddress, *raft.AppendEntriesRequest, *raft.AppendEntriesResponse) error {
+			return nil
+		},
+	}
+	succeeds := func(address raft.ServerAddress, entries ...*raft.Log) bool {
+		return tr.AppendEntries("f", address, &raft.AppendEntriesRequest{Entries: entries}, nil) == nil
+	}
+	resume, entry := tr.SuspendAddress("old"), &raft.Log{Index: 1}
+	if old, heartbeat, next := succeeds("old", entry), succeeds("old"), succeeds("new", entry); old || !heartbeat || !next {
+		t.Errorf("success at the old address %t, of a heartbeat %t, at the new address %t", old, heartbeat, next)
+	}
+	if resume(); !succeeds("old", entry) {
+		t.Error("the old address still fails, although the change may have been refused")
+	}
+}
