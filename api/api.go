@@ -72,7 +72,7 @@ type Options struct {
 	Assessor Assessor
 	// ClusterChecker may be nil: then a check finds nothing that the tables do not refuse.
 	ClusterChecker ClusterChecker
-	// DiscoveryWait is how long a request that adds a cluster waits for the cluster's first nodes. 0: not at all.
+	// DiscoveryWait is how long a request that adds a cluster, or changes a static one, waits for its nodes. 0: not at all.
 	DiscoveryWait time.Duration
 	// Adopter may be nil: then no cluster can be adopted.
 	Adopter Adopter

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"net/http"
-	"slices"
 
 	"github.com/turnout-mqtt/turnout/api/client"
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -72,31 +71,15 @@ func (a *API) putCluster(ctx context.Context, in *putClusterInput) (*answer[clie
 	if err != nil {
 		return nil, err
 	}
-	if before == nil {
-		a.awaitFirstNodes(ctx, name)
+	if !in.DryRun && changesNodes(before, a.tables.Topology().Cluster(name)) {
+		a.awaitNodes(ctx, name)
 		wait, _ := in.timeout() // the write has checked it
-		if nodes := a.tables.Topology().Index; wait > 0 && !in.DryRun && nodes > out.Body.Index && len(out.Body.Lagging) == 0 {
+		if nodes := a.tables.Topology().Index; wait > 0 && nodes > out.Body.Index && len(out.Body.Lagging) == 0 {
 			out.Body.Lagging = a.lagging(ctx, nodes, wait)
 		}
 	}
 	out.Body.Warning = warning
 	return out, nil
-}
-
-// awaitFirstNodes waits for the first result of discovery in new clusters. Until then, their devices are refused.
-func (a *API) awaitFirstNodes(ctx context.Context, names ...fsm.ClusterName) {
-	ctx, cancel := context.WithTimeout(ctx, a.opts.DiscoveryWait)
-	defer cancel()
-	var err error
-	for topo := a.tables.Topology(); err == nil; topo, err = a.tables.WaitTopology(ctx, topo) {
-		isPending := func(name fsm.ClusterName) bool {
-			c := topo.Cluster(name)
-			return c != nil && len(c.Nodes) == 0 && c.Trouble == ""
-		}
-		if !slices.ContainsFunc(names, isPending) {
-			return
-		}
-	}
 }
 
 // clusterVersion returns 0 for a cluster that does not exist.

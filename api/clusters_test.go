@@ -44,3 +44,35 @@ func TestNewClusterWaitsForDiscovery(t *testing.T) {
 		}
 	}
 }
+
+func TestChangeOfStaticNodesWaitsForDiscovery(t *testing.T) {
+	g := newRig(t, func(o *api.Options) { o.DiscoveryWait = time.Hour })
+	c := g.client(t, "")
+	const one, two = "127.0.0.1:1", "127.0.0.1:2"
+	for _, step := range []struct {
+		addresses map[string]string
+		result    fsm.UpdateNodes
+	}{
+		{map[string]string{"a": one}, fsm.UpdateNodes{Upsert: []fsm.NodeChange{tables.Up("a", one)}}},
+		{map[string]string{"a": one, "b": two}, fsm.UpdateNodes{Upsert: []fsm.NodeChange{tables.Up("b", two)}}},
+		{map[string]string{"b": two}, fsm.UpdateNodes{Remove: []fsm.NodeName{"a"}}},
+		{map[string]string{"b": one}, fsm.UpdateNodes{Upsert: []fsm.NodeChange{tables.Up("b", one)}}},
+	} {
+		answered, before := make(chan error, 1), g.tables.Topology()
+		go func() {
+			spec := client.ClusterSpec{Driver: "static", Addresses: step.addresses}
+			_, err := c.PutCluster(t.Context(), "listed", spec, client.WriteOptions{})
+			answered <- err
+		}()
+		await.True(t, "the settings", func() bool { return g.tables.Topology().Index != before.Index })
+		select {
+		case err := <-answered:
+			t.Fatalf("%v: answered before discovery, with error %v", step.addresses, err)
+		case <-time.After(50 * time.Millisecond):
+		}
+		step.result.Cluster = "listed"
+		if g.must(t, &step.result); <-answered != nil {
+			t.Errorf("%v: no answer after discovery", step.addresses)
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/api/client"
@@ -129,7 +130,7 @@ func (a *API) applyFleet(ctx context.Context, in *applyFleetInput) (*answer[clie
 		return nil, p
 	}
 	if wait > 0 && out.Index > 0 {
-		out.Lagging = a.lagging(ctx, max(out.Index, a.tables.Topology().Index), wait) // with the nodes of new clusters
+		out.Lagging = a.lagging(ctx, max(out.Index, a.tables.Topology().Index), wait) // with the nodes that discovery has written
 	}
 	return list(max(out.Index, plan.before.Index), out), nil
 }
@@ -139,13 +140,11 @@ func (a *API) applyFleet(ctx context.Context, in *applyFleetInput) (*answer[clie
 func (a *API) commitSteps(ctx context.Context, plan *fleetPlan) (index uint64, _ *problem) {
 	before, steps := plan.before, plan.steps
 	settingsVersion := before.Settings.Version
-	var added []fsm.ClusterName
+	var changed []fsm.ClusterName
 	for i, step := range steps {
 		switch c := step.command.(type) {
 		case *fsm.PutCluster:
-			if c.IfVersion = new(clusterVersion(before, c.Name)); *c.IfVersion == 0 {
-				added = append(added, c.Name)
-			}
+			c.IfVersion, changed = new(clusterVersion(before, c.Name)), append(changed, c.Name)
 		case *fsm.RemoveCluster:
 			c.IfVersion, c.Force = new(clusterVersion(before, c.Name)), c.Force && plan.in.Force
 		case *fsm.ReplaceRules:
@@ -164,6 +163,8 @@ func (a *API) commitSteps(ctx context.Context, plan *fleetPlan) (index uint64, _
 			settingsVersion = res.Version // policy and settings share it
 		}
 	}
-	a.awaitFirstNodes(ctx, added...)
+	a.awaitNodes(ctx, slices.DeleteFunc(changed, func(name fsm.ClusterName) bool {
+		return !changesNodes(before.Cluster(name), a.tables.Topology().Cluster(name))
+	})...)
 	return index, nil
 }
