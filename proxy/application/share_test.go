@@ -76,8 +76,12 @@ func TestDeviceTopicCrossesOnlyToItsDevice(t *testing.T) {
 }
 
 // carryToEast leaves a device with a waiting session at west, and returns its arrival at east.
-func (w *world) carryToEast(key fsm.DeviceKey) (arrival fsm.SessionChange) {
-	for _, name := range []fsm.ClusterName{"west", "east"} {
+func (w *world) carryToEast(key fsm.DeviceKey) fsm.SessionChange {
+	return w.carryThrough(key, "west", "east")
+}
+
+func (w *world) carryThrough(key fsm.DeviceKey, clusters ...fsm.ClusterName) (arrival fsm.SessionChange) {
+	for _, name := range clusters {
 		c := w.Topology().Cluster(name)
 		spec, at := c.Spec, fsm.Place{Cluster: c.ID, Node: c.Nodes[0].ID}
 		spec.CarrySessions = true
@@ -136,6 +140,30 @@ func TestMessageAtTheNewBrokerSurvivesAnOutageOfTheOldOne(t *testing.T) {
 				w.east.link().send(&copied)
 				app.expectSilence()
 			}
+		})
+	}
+}
+
+// East has later messages for the device, which it fetches before those at north. Only the copy at west keeps the order.
+func TestCopyForAnOldSessionOutlastsASecondMove(t *testing.T) {
+	for _, returns := range []bool{true, false} {
+		runShare(t, "devices/+/inbox", func(t *testing.T, w *world, sh *Share, north *broker) {
+			w.carryToEast("e")
+			w.west.behave(behaviour{down: true})
+			w.west.link().Close()
+			pass(time.Millisecond)
+			w.east.link().publish(1, "devices/e/inbox", "on")
+			pass(time.Second)
+			w.carryThrough("e", "north")
+			pass(time.Second)
+			north.link().acknowledge(north.link().expectMessage("on").ID)
+			w.west.behave(behaviour{down: !returns})
+			if pass(8 * time.Second); returns {
+				west := w.west.listLinks()[1]
+				west.acknowledge(west.expectMessage("on").ID)
+			}
+			w.east.listLinks()[0].expectAck(mqtt.PUBACK, 1, 0)
+			wantEqual(t, "the operator is told", strings.Contains(findMember(sh, "west").Loss, "late or twice"), !returns)
 		})
 	}
 }

@@ -1,0 +1,106 @@
+package application
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+// This file picks the members for a message to one device, which has several sessions while it is carried. It needs the
+// session's lock.
+
+// aimAtDevice returns the members that need a message for a device.
+func (sh *Share) aimAtDevice(key fsm.DeviceKey, m *message, places []fsm.Leg) (legs []*leg) {
+	t, c := sh.srv.opts.Tables.Topology(), m.crossing
+	older, repeats := sh.listOlderShares(t, c), false
+	// A device that is just arriving at the origin may have subscribed too late. It still fetches its former session,
+	// which keeps the order. If that broker stays down, the origin gets the message again.
+	// With QoS 0, a device that is still connecting may miss a message, and must not get it twice.
+	if m.QoS > 0 && slices.Contains(places, c.origin.place) {
+		if former, needed := sh.findFormerPlace(t, key, c); needed {
+			l := sh.findLeg(former)
+			if sh.isTooLate(l, m) {
+				// The origin has kept a retained message, or a newer value. A device that arrived before this gateway took
+				// the topic must not get every message twice.
+				sawArrival := m.target != nil || c.number <= sh.arrived[key].number
+				repeats = sawArrival && !m.Retain && len(older) == 0
+				if repeats {
+					sh.noteLateCopy(l, m)
+				}
+			} else if !slices.Contains(places, former) {
+				places = append(slices.Clip(places), former)
+			}
+		}
+	} else if l := m.target; m.QoS > 0 && l != nil && !slices.Contains(places, l.place) && sh.isFetchedBefore(t, key, l, c.origin) {
+		// The device has moved on again while this copy waited. It fetches the origin's queue before that of its new place.
+		if sh.isTooLate(l, m) {
+			sh.noteLateCopy(l, m)
+		} else {
+			places = append(slices.Clip(places), l.place)
+		}
+	}
+	if repeats {
+		cutMark(&m.Publish)
+		c.mark.repeatAt(c.origin.place).addTo(&m.Publish)
+	}
+	m.target = nil
+	for _, place := range places {
+		if l := sh.findLeg(place); l != nil && c.isFor(l) && (l != c.origin || repeats || c.hasRival()) && !joinsAny(t, older, place) {
+			if legs = append(legs, l); m.target == nil || l.link == nil {
+				m.target = l
+			}
+		}
+	}
+	return legs
+}
+
+// isTooLate reports whether a copy must stop waiting for a device's former broker, which may be nil.
+func (sh *Share) isTooLate(l *leg, m *message) bool {
+	return sh.members[l] == nil || l.link == nil && (sh.isHopeless(l) || time.Until(m.deadline) < sh.srv.timers.hold/10)
+}
+
+func (sh *Share) noteLateCopy(l *leg, m *message) {
+	if down := sh.members[l]; down != nil {
+		sh.noteLoss(down, fmt.Sprintf("missed a message on %.128q, which its device may get late or twice", m.Topic))
+	}
+}
+
+// isFetchedBefore reports whether a device has left sessions at two members, in this order, and both still wait.
+func (sh *Share) isFetchedBefore(t *fsm.Topology, key fsm.DeviceKey, first, second *leg) bool {
+	var waiting []fsm.Leg
+	for _, left := range sh.srv.opts.Tables.StoredSession(key, fsm.Tenant{}).Left {
+		if c := t.ClusterByID(left.Cluster); c != nil && left.Outcome.Waiting() {
+			waiting = append(waiting, c.LegOf(left.Node))
+		}
+	}
+	i := slices.Index(waiting, first.place)
+	return i >= 0 && slices.Contains(waiting[i+1:], second.place)
+}
+
+// findFormerPlace returns the member with the session that a device has left last, if that needs a copy of a message.
+//
+// The device fetches that session first. So the copies must have no gap, or a later one would overtake the message in
+// the gap. That is why the tables say when they end: the next gateway that carries the topic must not begin again.
+func (sh *Share) findFormerPlace(t *fsm.Topology, key fsm.DeviceKey, c *crossing) (_ fsm.Leg, needed bool) {
+	if !t.CarriesSessions() {
+		return fsm.Leg{}, false
+	}
+	stored := sh.srv.opts.Tables.StoredSession(key, fsm.Tenant{})
+	for _, left := range slices.Backward(stored.Left) {
+		former := t.ClusterByID(left.Cluster)
+		if !left.Outcome.Waiting() || left.Crossed || former == nil || !former.Name.In(sh.topic.Clusters) {
+			continue
+		}
+		place, since := former.LegOf(left.Node), sh.arrived[key]
+		l := sh.findLeg(place)
+		if since.at.Cluster != 0 && since.at == stored.At && c.number > since.number && (since.skipped || l == nil || l.link == nil) {
+			since.skipped = true
+			sh.arrived[key] = since
+			break
+		}
+		return place, true
+	}
+	return fsm.Leg{}, false
+}
