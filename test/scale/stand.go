@@ -33,6 +33,12 @@ upgrade: {keep_pid: "false"}
 io_uring: %t
 `
 
+// favourScript runs its arguments with the highest priority, and needs a session of its own. With autogroups, a nice value
+// counts only within a session, so any daemon could take half of the CPUs. Unlike nice, renice fails if it lacks the right.
+const favourScript = `renice -n -20 -p $$
+[ ! -e /proc/$$/autogroup ] || echo -20 >/proc/$$/autogroup
+exec "$@"`
+
 // stand is the processes of a run. They end with life.
 type stand struct {
 	options
@@ -146,8 +152,8 @@ func (s *stand) startProcess(name string, o harness.ProcessOptions) error {
 func (s *stand) startGateways(ctx context.Context, first, end int) error {
 	for i := first; i < end; i++ {
 		command := []string{s.program, "serve", "--config", s.pathOf("gw-", i, ".yaml")}
-		if s.favour && i == 0 { // unlike nice, renice fails if it lacks the right
-			command = append([]string{"/bin/sh", "-c", `renice -n -20 -p $$ && exec "$@"`, "sh"}, command...)
+		if s.favour && i == 0 {
+			command = append([]string{"setsid", "/bin/sh", "-ec", favourScript, "sh"}, command...)
 		}
 		err := s.startProcess(fmt.Sprint("gw-", i), harness.ProcessOptions{
 			Path: command[0], Args: command[1:],
