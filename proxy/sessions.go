@@ -99,6 +99,11 @@ func (g *Gateway) IsArriving(owner fsm.SessionOwner, at fsm.Place) bool {
 	return g.carrier.IsArriving(owner, at)
 }
 
+// ListReordered is [carry.Carrier.ListReordered].
+func (g *Gateway) ListReordered(sharedTopic uint64) (devices []fsm.DeviceKey, more bool) {
+	return g.carrier.ListReordered(sharedTopic)
+}
+
 // CloseReason is the reason for closing a session.
 type CloseReason relay.Cause
 

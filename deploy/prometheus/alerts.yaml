@@ -1019,6 +1019,16 @@ groups:
             `turnout topic show FILTER` counts them and names the [cause](docs/reference/guarantees.md#shared-topics). The alarm ends
             10 minutes after the last loss.
           runbook: docs/alerts.md#turnoutsharedtopicloss
+      - alert: TurnoutSharedTopicOrder
+        expr: turnout_alarm{alarm="shared_topic_order"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "Devices may have got shared messages out of order"
+          description: "Their old broker had missed some. turnout health names the devices."
+          action: |-
+            Carried devices got [late messages](docs/reference/guarantees.md#shared-topics) from their new broker. If the order
+            matters, publish the present state again. The alarm ends 10 minutes after the last such device.
+          runbook: docs/alerts.md#turnoutsharedtopicorder
       - alert: TurnoutSharedTopicStopped
         expr: turnout_alarm{alarm="shared_topic_stopped"} == 1
         labels: {severity: critical}

@@ -49,6 +49,7 @@ var remedies = map[string]string{
 
 	AlarmShareMember:  "Repair the broker or its access rules; turnout topic show has the cause for each member.",
 	AlarmShareLoss:    "Remove the cause that turnout topic show names, and send the lost messages again.",
+	AlarmShareOrder:   "If the order of these messages matters, publish the present state on the topic again.",
 	AlarmShareStopped: "Remove the cause that turnout topic show names, such as your own bridge, then share the topic again.",
 
 	AlarmRegistry: "Check that the registry runs, and that this gateway has registry.secret_file and may reach its address.",

@@ -46,6 +46,7 @@ type Carrier struct {
 	timing   timing
 	strikes  strikes
 	places   places
+	gaps     gaps
 	hurried  atomic.Pointer[time.Time] // see Hurry
 	arriving sync.Map                  // arrivalKey → *transfer that has not recorded its arrival yet
 	running  atomic.Int64

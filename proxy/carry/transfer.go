@@ -25,6 +25,7 @@ type transfer struct {
 	lostAtTarget bool
 	guessed      bool // its subscriptions are not all noted, so the device may never have had a session
 	diverted     bool // until the switch, gateways publish at the old place
+	sawOutage    bool // an earlier connection could not reach a broker that has a session
 
 	device  *event.Conn // the relay owns it
 	loop    *event.Loop
@@ -37,6 +38,7 @@ type transfer struct {
 	holder  *source   // the one to which gateways publish; nil if an earlier connection has switched
 	backlog backlog
 	subacks subacks
+	gaps    []uint64 // the shared topics for which the device is reported
 
 	// When each step was taken; zero until then.
 	started, admitted, prepared, subscribed, greeted, announced, switchFailed, switched time.Time
@@ -71,6 +73,7 @@ func (t *transfer) start(target *event.Conn, connack, rest []byte, from []fsm.Pl
 	t.restore.inPlace = t.resumed && c.tables.Topology().SharesSessions(stored.At, t.arrival.At)
 	t.guessed, t.stranger = !stored.Complete, stored.IsOtherLogin(t.arrived.Login)
 	t.diverted = t.holder != nil && !stored.Clean
+	t.sawOutage = slices.ContainsFunc(stored.Left, func(l fsm.LeftPlace) bool { return l.Outcome == fsm.CarryUnreachable })
 	t.layer = newLayer(t, target, bytes.Clone(connack))
 	t.findBacklog(stored.Left)
 	t.layer.takeFromTarget(rest)

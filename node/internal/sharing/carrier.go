@@ -61,6 +61,8 @@ type Carrier struct {
 	Open   func(*fsm.SharedTopic) *application.Share
 	// Reaches reports whether this gateway can log in at any member of a topic.
 	Reaches func(context.Context, *fsm.SharedTopic) bool
+	// ListReordered returns carried devices that may have got the messages of a topic out of order.
+	ListReordered func(topic uint64) (devices []fsm.DeviceKey, more bool)
 
 	running, paused atomic.Bool
 	leaving         atomic.Bool // see HandOver

@@ -53,6 +53,7 @@ func startCarriers(t *testing.T) (first, second *Carrier) {
 		p := wiredPeer{id: id, all: all, reaches: new(atomic.Bool)}
 		reaches := func(context.Context, *fsm.SharedTopic) bool { return p.reaches.Load() }
 		all[id] = &Carrier{Tables: rows.Tables, Peer: p, Open: open, Reaches: reaches}
+		all[id].ListReordered = func(uint64) ([]fsm.DeviceKey, bool) { return nil, false }
 	}
 	for _, id := range ids {
 		go all[id].Run(t.Context())

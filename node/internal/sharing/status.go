@@ -132,7 +132,7 @@ func isSameMembers(t *fsm.Topology, topic *fsm.SharedTopic, members []client.Sha
 
 // raiseAlarms reports the topics that this gateway carries. A stopped one has no gateway, so all report it.
 func (c *Carrier) raiseAlarms(t *fsm.Topology) {
-	var stopped, degraded, losses []string
+	var stopped, degraded, losses, reordered []string
 	shares, before := c.listShares(), c.degraded
 	c.degraded = map[uint64]time.Time{}
 	for _, topic := range t.SharedTopics {
@@ -148,6 +148,9 @@ func (c *Carrier) raiseAlarms(t *fsm.Topology) {
 				degraded = append(degraded, fmt.Sprintf("%q at %s", topic.Filter, described.Problem))
 			}
 		}
+		if devices, more := c.ListReordered(topic.ID); len(devices) > 0 {
+			reordered = append(reordered, describeReordered(topic.Filter, devices, more))
+		}
 		for _, m := range described.Members {
 			if m.LossTime != nil && time.Since(*m.LossTime) < lossMemory {
 				losses = append(losses, fmt.Sprintf("%q: %s %s", topic.Filter, m.Name, m.Loss))
@@ -160,6 +163,18 @@ func (c *Carrier) raiseAlarms(t *fsm.Topology) {
 	c.Peer.SetAlarm(peer.AlarmShareStopped, joinFew(stopped))
 	c.Peer.SetAlarm(peer.AlarmShareMember, joinFew(degraded))
 	c.Peer.SetAlarm(peer.AlarmShareLoss, joinFew(losses))
+	c.Peer.SetAlarm(peer.AlarmShareOrder, joinFew(reordered))
+}
+
+func describeReordered(filter string, devices []fsm.DeviceKey, more bool) string {
+	var names []string
+	for _, key := range devices {
+		names = append(names, fmt.Sprintf("%.64q", key))
+	}
+	if more {
+		names = append(names, "and others")
+	}
+	return fmt.Sprintf("%q: messages that a broker missed may have come out of order to %s", filter, strings.Join(names, ", "))
 }
 
 func joinFew(texts []string) string {

@@ -15,6 +15,7 @@ const alarmPages = {
   cluster_capacity: at`/clusters`, rebalance: at`/gateways`,
   application_refused: at`/applications`, application_dropped: at`/applications`,
   shared_topic_member: at`/topics`, shared_topic_loss: at`/topics`, shared_topic_stopped: at`/topics`,
+  shared_topic_order: at`/topics`,
 }
 
 /** Makes the box. The less urgent problems are folded away, and stay unfolded during updates. */
