@@ -104,10 +104,11 @@ func (l *Ledger) Switch(ctx context.Context, c fsm.SessionChange) error {
 	if err := awaitResult(ctx, written); err != nil {
 		return err
 	}
-	return l.confirmSwitch(ctx, c)
+	return l.ConfirmSwitch(ctx, c)
 }
 
-func (l *Ledger) confirmSwitch(ctx context.Context, c fsm.SessionChange) error {
+// ConfirmSwitch is Switch for a change that is already written.
+func (l *Ledger) ConfirmSwitch(ctx context.Context, c fsm.SessionChange) error {
 	if !l.writer.isSessionAt(ctx, c.Owner, c.At) {
 		return errElsewhere
 	}

@@ -63,7 +63,7 @@ func (l *Ledger) BeginHandOver(link *transit.Link) {
 func (l *Ledger) JoinHandOver(link *transit.Link) (err error) {
 	l.writer.startStaging(link)
 	transit.Handle(link, callConfirm, func(ctx context.Context, c fsm.SessionChange) (transit.None, error) {
-		return transit.None{}, l.confirmSwitch(ctx, c)
+		return transit.None{}, l.ConfirmSwitch(ctx, c)
 	})
 	transit.Handle(link, callPlaces, func(_ context.Context, owners []fsm.SessionOwner) (places []fsm.Place, _ error) {
 		for _, o := range owners {

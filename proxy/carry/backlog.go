@@ -1,10 +1,19 @@
 package carry
 
 import (
+	"context"
+	"errors"
 	"slices"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 )
+
+// Confirmer is a Ledger that can ask the gateways about the switch of an earlier connection.
+type Confirmer interface {
+	// ConfirmSwitch is Switch without the write.
+	ConfirmSwitch(ctx context.Context, change fsm.SessionChange) error
+}
 
 // backlog is the queue that the target has from an earlier stay of the device, which left before it was carried. These
 // messages are older than those of the later places. The target would put new messages behind them without a boundary,
@@ -14,6 +23,11 @@ type backlog struct {
 	older    int // sources that come before it
 	ping     int // number of the PINGREQ of the current round; 0: there is none
 	received int // layer.received when the round began
+
+	// owed says that shared topics may still add older messages, as they do just after an outage of the target.
+	owed    bool
+	asking  bool // the ledger, about that
+	askedAt time.Time
 }
 
 // findBacklog puts the target before the sources that the device reached after it.
@@ -26,7 +40,8 @@ func (t *transfer) findBacklog(left []fsm.LeftPlace) {
 		switch {
 		case !l.Outcome.Waiting():
 		case t.carrier.tables.Topology().SharesSessions(l.Place, t.arrival.At):
-			t.backlog = backlog{flowing: true, older: older}
+			owed := !l.Crossed && len(t.carrier.tables.Topology().SharedTopics) > 0
+			t.backlog = backlog{flowing: true, older: older, owed: owed}
 			t.layer.order = append(slices.Clone(t.layer.feeds[:older]), &t.layer.target)
 			t.forgetMarker(l)
 			return
@@ -47,12 +62,32 @@ func (t *transfer) advanceBacklog() {
 	switch {
 	case t.unordered, t.hasPassed(t.carrier.timing.ack, t.greeted), t.isBacklogSettled(), t.isSessionAt(t.arrival.At):
 		t.endBacklog()
+	case b.owed && !t.hasPassed(t.carrier.timing.outage, t.started):
+		t.askForCrossing()
 	case t.subscribed.IsZero(), b.ping > l.pongs, awaitsOlder, !l.target.isIdle():
 	case b.ping != 0 && b.received == l.received:
 		t.endBacklog()
 	default:
 		b.ping, b.received = l.pingTarget(), l.received
 	}
+}
+
+// askForCrossing finds out whether the shared messages from before the device's last arrival have reached the target.
+func (t *transfer) askForCrossing() {
+	b, c := &t.backlog, t.carrier
+	ledger, canAsk := c.ledger.(Confirmer)
+	if b.owed = canAsk; !canAsk || b.asking || t.loop.Now().Sub(b.askedAt) < c.timing.pause {
+		return
+	}
+	b.asking, b.askedAt = true, t.loop.Now()
+	change := fsm.SessionChange{Owner: t.arrival.Owner, At: t.holder.place}
+	c.calls.Go(func() {
+		err := ledger.ConfirmSwitch(t.ctx, change)
+		t.loop.Post(func() {
+			b.asking, b.owed = false, errors.Is(err, fsm.ErrMessagesKept)
+			t.advance()
+		})
+	})
 }
 
 // isBacklogSettled reports whether the tables have learned since the CONNECT that the earlier session waits no longer.

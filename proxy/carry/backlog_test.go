@@ -52,3 +52,25 @@ func TestLateSwitchEndsTheBacklog(t *testing.T) {
 	west.grant(1)
 	device.expect(w.connack(true, 0), w.message(0, 0, "first"))
 }
+
+// West is back from an outage, and the device returns there before the shared topic does.
+func TestBacklogWaitsForSharedMessages(t *testing.T) {
+	for _, crosses := range []bool{true, false} {
+		w := newWorld(t, mqtt.V5, 1)
+		w.carrier.timing.pause = soon
+		w.tables.Write(&fsm.PutSharedTopic{Filter: commands})
+		w.Note(fsm.SessionChange{Owner: pump, At: w.place("east"), Connect: true}, nil)
+		w.kept.Store(true)
+		device, west := w.arrive("west", true)
+		w.resume("east").send(w.connack(true, 0), w.message(0, 0, "second"))
+		west.grant(1)
+		device.expect(w.connack(true, 0))
+		await.True(t, "repeated questions", func() bool { return w.confirmations.Load() > 3 })
+		device.expectNothing()
+		west.send(w.message(0, 0, "first"))
+		if w.kept.Store(!crosses); !crosses {
+			w.shorten(&w.carrier.timing.outage)
+		}
+		device.expect(w.message(0, 0, "first"), w.message(0, 0, "second"))
+	}
+}

@@ -55,6 +55,8 @@ type world struct {
 	leaderless  atomic.Bool // notes are lost
 	prepared    atomic.Bool // Prepare, which copies retained messages, was called
 	upstream    *event.Conn // of the last session
+
+	confirmations atomic.Int32
 }
 
 // newWorld begins with a session at west that subscribes to commands with a QoS.
@@ -130,6 +132,11 @@ func (w *world) Switch(ctx context.Context, _ fsm.SessionChange) error {
 		return errors.New("a gateway is silent")
 	}
 	return nil
+}
+
+func (w *world) ConfirmSwitch(ctx context.Context, c fsm.SessionChange) error {
+	w.confirmations.Add(1)
+	return w.Switch(ctx, c)
 }
 
 func (*world) SessionEnded(*relay.Session, relay.Stats) {}
