@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"strings"
 	"testing"
 	"time"
 
@@ -219,4 +220,17 @@ func TestTimedBlockEndsWithoutALeader(t *testing.T) {
 			t.Errorf("with %s left: code %d", left, got)
 		}
 	}
+}
+
+func TestConnectLimitCountsLongIdentifiersApart(t *testing.T) {
+	t.Parallel()
+	w, _ := oneCluster(t, testConfig())
+	w.setLimits(fsm.DeviceLimits{ConnectsPerMinute: 1, BurstSeconds: 1})
+	prefix := strings.Repeat("p", 300)
+	for _, end := range []string{"a", "b", "c"} {
+		if code := w.tryLogin(prefix+end, "right"); code != 0 {
+			t.Errorf("the first CONNECT of device %s gets code %d", end, code)
+		}
+	}
+	eventually(t, "the limit", func() bool { return w.tryLogin(prefix+"a", "right") == 3 })
 }

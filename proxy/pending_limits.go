@@ -24,6 +24,7 @@ type pendingLimits struct {
 func (p *pendingConn) describeLogin(c *mqtt.Connect) limit.Login {
 	login := limit.Login{
 		Client:   limit.Client{Key: p.key, ClientID: p.clientID, Username: p.username, Remote: p.deviceAddr()},
+		RestOfID: c.ClientID[min(len(c.ClientID), maxShownID):],
 		Password: c.Password, AuthData: c.AuthData, CommonName: certificateOf(p.tls).CommonName, ServerName: p.tls.ServerName,
 	}
 	if p.decision.Cluster != nil {

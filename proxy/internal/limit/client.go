@@ -21,6 +21,7 @@ type Client struct {
 // Login is what the broker may judge a CONNECT by. The package keeps only a hash of it.
 type Login struct {
 	Client
+	RestOfID               []byte // what Client lacks of a long client identifier
 	Password, AuthData     []byte
 	CommonName, ServerName string
 }
@@ -49,5 +50,14 @@ func (t *buckets) hashSource(remote netip.AddrPort) uint64 {
 func (t *buckets) hashLogin(l *Login) (credentials, whole uint64) {
 	secrets := [2]uint64{maphash.Bytes(t.seed, l.Password), maphash.Bytes(t.seed, l.AuthData)}
 	credentials = hashWith(t, hashWith(t, t.hashSource(l.Remote), secrets), [3]string{l.Username, l.CommonName, l.ServerName})
-	return credentials, hashWith(t, credentials, [2]string{string(l.Key), l.ClientID})
+	return credentials, t.addRestOfID(hashWith(t, credentials, [2]string{string(l.Key), l.ClientID}), l)
+}
+
+// addRestOfID tells devices without a key apart whose long client identifiers begin alike. Sessions keep only that
+// beginning, so this works only for connects.
+func (t *buckets) addRestOfID(hash uint64, l *Login) uint64 {
+	if l.Key != "" || len(l.RestOfID) == 0 {
+		return hash
+	}
+	return hashWith(t, hash, maphash.Bytes(t.seed, l.RestOfID))
 }
