@@ -75,6 +75,23 @@ func TestBrokenNode(t *testing.T) {
 	b.harmless()
 }
 
+func TestFullClusterHasAProblem(t *testing.T) {
+	t.Parallel()
+	s := newStand(t, nil)
+	s.addCluster("west")
+	s.assign("meter-1", "west")
+	s.eventually("the capacity", func() (bool, string) {
+		west, err := s.api().Cluster(s.ctx, "west")
+		if west.Spec.Capacity = 1; err == nil {
+			_, err = s.api().PutCluster(s.ctx, "west", west.Spec, client.WriteOptions{WaitAll: true})
+		}
+		return err == nil, fmt.Sprint(err)
+	})
+	b := newBrowser(t, s.ctx, s.fleet.Gateways()[0].URL(), desktop)
+	b.open("/clusters")
+	b.sees("100 % of its capacity of 1")
+}
+
 // TestRules adds rules and changes their order, with the keyboard and with the mouse.
 func TestRules(t *testing.T) {
 	t.Parallel()

@@ -10,7 +10,7 @@ import { nodesInWords, onStandby, troubleText } from './words.js'
  * @typedef {{kind: string, text: string, alarm?: string, cluster?: string, node?: string, gateways?: string[],
  *   remedy?: string}} Problem
  * @typedef {{name: string, devices: number, on_standby?: boolean, trouble?: string, members: Node[], sessions: number,
- *   alarms: string[], problems: string[], severity: number}} Cluster
+ *   alarms: string[], warnings: string[], problems: string[], severity: number}} Cluster
  *   severity is 2 if the cluster fails its devices, 1 for other problems and drains, otherwise 0
  */
 
@@ -23,7 +23,7 @@ export async function loadClusters(page) {
   const [list, nodes, health, counts] = await Promise.all(paths.map(path => page.get(path)))
   /** @type {Map<string | undefined, Cluster>} */
   const byName = new Map()
-  for (const c of list.items) byName.set(c.name, { ...c, members: [], sessions: 0, alarms: [] })
+  for (const c of list.items) byName.set(c.name, { ...c, members: [], sessions: 0, alarms: [], warnings: [] })
   for (const node of nodes.items) byName.get(node.cluster)?.members.push(node)
   for (const { cluster, sessions } of counts.nodes) {
     const c = byName.get(cluster)
@@ -32,6 +32,9 @@ export async function loadClusters(page) {
   for (const p of /** @type {Problem[]} */ (health.problems)) {
     const node = byName.get(p.cluster)?.members.find(n => n.name === p.node)
     if (node) node.failure = p
+    if (p.alarm === 'cluster_capacity') {
+      for (const [, name, text] of p.text.matchAll(/(?:cluster|standby) (\S+) (has [^;]+)/g)) byName.get(name)?.warnings.push(text)
+    }
     if (!isBrokerAlarm(p)) continue
     // One alarm covers several clusters, and only its text names them.
     for (const [, name, text] of p.text.matchAll(/the cluster (\S+) ([^;]+)/g)) byName.get(name)?.alarms.push(text)
@@ -49,7 +52,7 @@ function judgeCluster(c) {
   const [first, ...others] = c.members.filter(n => n.failure), [state] = nodesInWords(c.members)
   const more = others.length ? ` (and ${count(others.length, 'more node')})` : ''
   c.problems = [c.on_standby && onStandby(c), ...c.alarms, c.trouble && troubleText(c.trouble),
-    first && `${first.name}: ${first.failure?.text}${more}`].filter(Boolean)
+    first && `${first.name}: ${first.failure?.text}${more}`, ...c.warnings].filter(Boolean)
   c.severity = state === 'bad' || c.on_standby || c.alarms.length ? 2 : Number(state !== 'ok' || c.problems.length > 0)
 }
 
