@@ -160,7 +160,10 @@ func (t *Tables) applyNoteSharedTopic(index uint64, c *NoteSharedTopic) Result {
 	}
 	old := topo.SharedTopics[i]
 	s := *old
-	s.Members, s.Stopped = c.Members, cmp.Or(c.Stop, old.Stopped)
+	s.Members, s.Stopped = slices.Clone(c.Members), cmp.Or(c.Stop, old.Stopped)
+	for i := range s.Members {
+		s.Members[i].KeepLosses(old)
+	}
 	if s.Stopped != old.Stopped || !slices.Equal(s.Members, old.Members) {
 		next := topo.edit(index)
 		next.setSharedTopic(&s)

@@ -80,6 +80,16 @@ func (s *SharedTopic) Member(leg Leg) (_ ShareMember, joined bool) {
 	return ShareMember{Leg: leg}, false
 }
 
+// KeepLosses takes the higher counts and the later loss from the stored topic. A gateway may have begun to carry the topic
+// before its tables had the last note of the previous one.
+func (m *ShareMember) KeepLosses(s *SharedTopic) {
+	stored, _ := s.Member(m.Leg)
+	m.Missed, m.Dropped = max(m.Missed, stored.Missed), max(m.Dropped, stored.Dropped)
+	if stored.LossMillis > m.LossMillis {
+		m.LossMillis, m.Loss = stored.LossMillis, stored.Loss
+	}
+}
+
 // SharedTopic finds a shared filter, nil if there is none.
 func (t *Topology) SharedTopic(filter string) *SharedTopic {
 	if i := slices.IndexFunc(t.SharedTopics, func(s *SharedTopic) bool { return s.Filter == filter }); i >= 0 {

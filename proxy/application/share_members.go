@@ -89,7 +89,7 @@ func (sh *Share) addMember(l *leg) {
 		storeRate: rate.NewLimiter(fillRate*9/8, fillRate),
 	}
 	if m.Held > 0 {
-		sh.noteLoss(m, fmt.Sprintf("may have missed messages: a failed gateway held at least %d for it", m.Held))
+		sh.noteLoss(m, fmt.Sprintf("may have missed messages: the previous gateway held about %d for it", m.Held))
 		m.Missed, m.Held = m.Missed+m.Held, 0
 	}
 	m.Outdated = m.Outdated || !joined
@@ -238,11 +238,13 @@ func (sh *Share) saveMembers() {
 
 // writeMembers reports whether there was anything to write. After a failure, the next call tries again.
 func (sh *Share) writeMembers(ctx context.Context) bool {
+	stored := sh.findStored(sh.srv.opts.Tables.Topology())
 	sh.mu.Lock()
 	note := &fsm.NoteSharedTopic{ID: sh.topic.ID, Stop: sh.stopReason}
 	hasSource, held := slices.ContainsFunc(sh.legs, sh.hasAllValues), sh.countHeld()
 	for _, l := range sh.legs {
-		if m := sh.members[l]; m.joined || m.Missed > 0 {
+		m := sh.members[l]
+		if m.KeepLosses(cmp.Or(stored, sh.topic)); m.joined || m.Missed > 0 {
 			state := m.ShareMember
 			state.Held = m.updateHold(held[l])
 			if hasSource && !m.refused.isEmpty() { // the next gateway does not know the topics, so it must fill the member
@@ -253,7 +255,6 @@ func (sh *Share) writeMembers(ctx context.Context) bool {
 	}
 	sh.mu.Unlock()
 	slices.SortFunc(note.Members, func(a, b fsm.ShareMember) int { return compareAge(a.Leg, b.Leg) })
-	stored := sh.findStored(sh.srv.opts.Tables.Topology())
 	if stored == nil || stored.Stopped != "" || sh.findEnding() == endTakenOver ||
 		note.Stop == "" && slices.Equal(stored.Members, note.Members) {
 		return false

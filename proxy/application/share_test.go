@@ -214,10 +214,23 @@ func TestNextGatewayCountsTheMessagesThatAFailedOneHeld(t *testing.T) {
 			next := w.gateways[1].OpenShare(w.Topology().SharedTopic("groups/#"), sh.opts)
 			defer next.Close()
 			wantEqual(t, "missed by north", findMember(next, "north").Missed, want)
-			wantEqual(t, "the operator is told", strings.Contains(findMember(next, "north").Loss, "failed gateway"), fails)
+			wantEqual(t, "the operator is told", strings.Contains(findMember(next, "north").Loss, "previous gateway"), fails)
 			wantEqual(t, "missed by west", findMember(next, "west").Missed, 0)
 		})
 	}
+}
+
+// A gateway that has just restarted can take a topic before its tables have the last note of the previous one.
+func TestLateNoteOfALossIsKept(t *testing.T) {
+	runShare(t, "groups/#", func(t *testing.T, w *world, sh *Share, _ *broker) {
+		before := w.Topology().SharedTopic("groups/#")
+		lost := findMember(sh, "north").ShareMember
+		lost.Missed, lost.LossMillis, lost.Loss = 58, time.Now().UnixMilli(), "missed a message"
+		w.Write(&fsm.NoteSharedTopic{ID: before.ID, Members: []fsm.ShareMember{lost}})
+		w.Write(&fsm.NoteSharedTopic{ID: before.ID, Members: before.Members})
+		pass(2 * time.Second)
+		wantEqual(t, "north", findMember(sh, "north").ShareMember, lost)
+	})
 }
 
 func TestTablesKnowOfAHoldBeforeTheOriginIsAcknowledged(t *testing.T) {

@@ -69,7 +69,10 @@ type Carrier struct {
 	stranded        atomic.Bool
 	yieldEnd        atomic.Int64 // Unix nanoseconds
 	closing         sync.WaitGroup
-	degraded        map[uint64]time.Time // since when, by topic; the goroutine of Run owns it
+
+	// The goroutine of Run owns these. Their keys are the IDs of topics.
+	degraded map[uint64]time.Time                  // since when
+	losses   map[uint64][]application.MemberStatus // see listLosses
 
 	mu     sync.Mutex // guards shares, and is not held while waiting
 	shares map[uint64]*application.Share

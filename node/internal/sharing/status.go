@@ -16,10 +16,7 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/application"
 )
 
-const (
-	lossMemory = 10 * time.Minute // for which an alarm names a member after it has lost messages
-	alarmDelay = 3 * time.Second  // lets a broken connection come back
-)
+const alarmDelay = 3 * time.Second // lets a broken connection come back
 
 // Values of client.SharedTopic.State.
 const (
@@ -133,13 +130,14 @@ func isSameMembers(t *fsm.Topology, topic *fsm.SharedTopic, members []client.Sha
 // raiseAlarms reports the topics that this gateway carries. A stopped one has no gateway, so all report it.
 func (c *Carrier) raiseAlarms(t *fsm.Topology) {
 	var stopped, degraded, losses, reordered []string
-	shares, before := c.listShares(), c.degraded
-	c.degraded = map[uint64]time.Time{}
+	shares, before, named := c.listShares(), c.degraded, c.losses
+	c.degraded, c.losses = map[uint64]time.Time{}, map[uint64][]application.MemberStatus{}
 	for _, topic := range t.SharedTopics {
-		var described client.SharedTopic
+		var status application.ShareStatus
 		if share := shares[topic.ID]; share != nil {
-			described = describeShare(share.Status())
+			status = share.Status()
 		}
+		described := describeShare(status)
 		switch {
 		case topic.Stopped != "" || described.State == stateStopped:
 			stopped = append(stopped, fmt.Sprintf("%q: %s", topic.Filter, cmp.Or(topic.Stopped, described.Problem)))
@@ -151,10 +149,9 @@ func (c *Carrier) raiseAlarms(t *fsm.Topology) {
 		if devices, more := c.ListReordered(topic.ID); len(devices) > 0 {
 			reordered = append(reordered, describeReordered(topic.Filter, devices, more))
 		}
-		for _, m := range described.Members {
-			if m.LossTime != nil && time.Since(*m.LossTime) < lossMemory {
-				losses = append(losses, fmt.Sprintf("%q: %s %s", topic.Filter, m.Name, m.Loss))
-			}
+		c.losses[topic.ID] = listLosses(topic, status.Members, named[topic.ID])
+		for _, m := range c.losses[topic.ID] {
+			losses = append(losses, describeLoss(topic, &m, shares[topic.ID] != nil))
 		}
 	}
 	if c.stranded.Load() && len(t.SharedTopics) > 0 {
