@@ -45,11 +45,12 @@ burst, and watches an empty listing for two minutes. Retained values can still d
   - Values on the topics of known devices are not filled in; they follow with --carry-sessions. The publisher's broker
     keeps its value even after a newer one from elsewhere, and a device that moves there without carrying finds it.
 
-If a broker refuses a retained value or a deletion, the gateway sends the present one again, to that broker only. The
-pause grows from two seconds to a minute, or to four times the length of an attempt. It remembers 100,000 topics for
-each broker. When the topic changes gateways, refused deletions and values of known devices are forgotten. A broker
-reports no refusal with QoS 0 or MQTT 3.1.1, so such a value waits for the next comparison. A value that a client
-wrote at that broker, and that the gateway did not see, stays as a conflict.
+If a broker refuses a retained value or a deletion, the gateway sends the present one again, to that broker only. It
+does the same for values of known devices that a broker has missed in an outage. The pause grows from two seconds to a
+minute, or to four times the length of an attempt. It remembers 100,000 topics for each broker. When the topic changes
+gateways, refused deletions and values of known devices are forgotten. A broker reports no refusal with QoS 0 or MQTT
+3.1.1, so such a value waits for the next comparison. A value that a client wrote at that broker, and that the gateway
+did not see, stays as a conflict.
 
 "turnout topic show" warns of conflicts, refused values and missed deletions.`
 	return c

@@ -43,6 +43,8 @@ type Share struct {
 	saveNow              chan struct{} // wakes saveMembers
 	closing              bool
 	stopReason           string
+
+	stayed time.Time // when a change of gateways began to wait; see MustStay
 }
 
 // OpenShare begins to carry a shared topic. The caller must close the result before the Server.
@@ -162,8 +164,10 @@ func (sh *Share) Flush(ctx context.Context, switched []fsm.DeviceKey) bool {
 		sh.arrived = map[fsm.DeviceKey]arrival{}
 	}
 	for i, key := range switched {
-		last := sh.arrived[key]
-		sh.arrived[key] = arrival{places[i], sh.arrivals, last.skipped && last.at == places[i]}
+		// After a skipped copy, a new number would let those that still wait in the lane follow the gap.
+		if last := sh.arrived[key]; !last.skipped || last.at != places[i] {
+			sh.arrived[key] = arrival{at: places[i], number: sh.arrivals}
+		}
 	}
 	return sh.awaitCrossings(ctx) && sh.ctx.Err() == nil // one that ends leaves messages to the next gateway
 }

@@ -145,7 +145,7 @@ func (sh *Share) spread(c *crossing) {
 			}
 		case l.link == nil && l.retired, joinsAny(t, older, l.place):
 		case sh.isHopeless(l):
-			sh.noteMiss(l, &c.Publish, makeUnavailable(l.name+" does not answer"))
+			sh.noteMiss(l, c, makeUnavailable(l.name+" does not answer"))
 		default:
 			if sh.addCopy(c, to.lane, l, next); !to.late {
 				next.earlier = append(next.earlier, l.place)
@@ -270,7 +270,7 @@ func (sh *Share) finishCopy(m *message) {
 	case sh.legsCtx.Err() != nil && !c.released && c.receipt.qos > 0:
 		return // the origin sends it to the next gateway
 	default:
-		sh.noteMiss(m.target, &c.Publish, m.failure)
+		sh.noteMiss(m.target, c, m.failure)
 	}
 	if c.released && c.open == 0 {
 		sh.lateBytes -= c.cost
@@ -306,8 +306,8 @@ func (sh *Share) review(c *crossing) {
 }
 
 // noteMiss counts a message that a member will not get.
-func (sh *Share) noteMiss(l *leg, p *packet.Publish, why outcome) {
-	to := sh.members[l]
+func (sh *Share) noteMiss(l *leg, c *crossing, why outcome) {
+	to, p := sh.members[l], &c.Publish
 	if to == nil {
 		return
 	}
@@ -317,5 +317,8 @@ func (sh *Share) noteMiss(l *leg, p *packet.Publish, why outcome) {
 	}
 	if p.Retain && why.reason == reasonUnavailable {
 		to.noteMissedValue(string(p.Topic))
+		if sh.isOfKnownDevice(string(p.Topic)) { // a fill leaves these out
+			sh.noteRefusedCopy(l, &message{Publish: *p, crossing: c, arrived: c.mark.sent})
+		}
 	}
 }

@@ -71,3 +71,22 @@ func (sh *Share) confirmHolds(stored []fsm.ShareMember) {
 		}
 	}
 }
+
+// MustStay reports whether a planned change of gateways has to wait, because it would lose the held copies. It waits
+// about as long as a copy does. Unlike the rest of this file, it takes the session's lock.
+func (sh *Share) MustStay() bool {
+	if sh.ctx.Err() != nil || sh.IsContested() {
+		return false
+	}
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	holds := sh.lateBytes > 0
+	for _, m := range sh.members {
+		holds = holds || !m.hold.asked.IsZero() // or the next gateway would report the count in the tables as lost
+	}
+	limit := sh.srv.timers.hold + sh.srv.timers.check
+	if holds && time.Since(sh.stayed) > 3*limit {
+		sh.stayed = time.Now()
+	}
+	return holds && time.Since(sh.stayed) < limit
+}

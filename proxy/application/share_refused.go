@@ -12,7 +12,8 @@ import (
 
 // A broker can refuse a retained message in its PUBACK, and gives no sign when its access rules or quotas change. So the
 // gateway retries with back-off. It keeps only the topic and a checksum, reads the value from a member that has it, and
-// sends it to the refusing member alone. This file needs the session's lock.
+// sends it to the refusing member alone. The values of devices that a member has missed in an outage take the same way.
+// This file needs the session's lock.
 
 // Bounds of the back-off.
 const (
@@ -92,7 +93,7 @@ func (r *refusedValues) describe() string {
 			break
 		}
 	}
-	const text = "it has refused %d retained values, such as %.128q; the gateway retries, so check the broker's access rules and limits"
+	const text = "it has refused or missed %d retained values, such as %.128q; the gateway retries. If this lasts, check access rules and limits"
 	return fmt.Sprintf(text, len(r.topics), r.example)
 }
 

@@ -165,3 +165,22 @@ func TestRefusalIsAProblemUntilACopyArrives(t *testing.T) {
 		}
 	})
 }
+
+func TestDeviceValueArrivesAfterALongOutage(t *testing.T) {
+	const topic = "devices/w/config"
+	for _, missed := range []string{"night", ""} {
+		runRefusals(t, func(t *testing.T, w *refusalWorld) {
+			w.west.allow()
+			w.east.write(topic, "day", 1)
+			w.west.broker.behave(behaviour{down: true})
+			w.west.leg.Close()
+			pass(20 * time.Second)
+			w.east.write(topic, missed, 1)
+			pass(20 * time.Second)
+			wantEqual(t, "missed", findMember(w.share, "west").Missed, 1)
+			w.west.broker.behave(behaviour{})
+			pass(maxRefusalPause)
+			w.west.locked(func() { wantEqual(t, "heard", w.west.heard, "day;"+missed+";") })
+		})
+	}
+}

@@ -144,6 +144,33 @@ func TestMessageAtTheNewBrokerSurvivesAnOutageOfTheOldOne(t *testing.T) {
 	}
 }
 
+// The device fetches its queue at west first, so a copy behind a gap would overtake the skipped one.
+func TestOldSessionGetsNoCopyAfterASkippedOne(t *testing.T) {
+	runShare(t, "devices/+/inbox", func(t *testing.T, w *world, sh *Share, _ *broker) {
+		w.carryToEast("e")
+		w.west.behave(behaviour{down: true})
+		w.west.link().Close()
+		pass(2 * time.Second)
+		east := w.east.link()
+		for i, payload := range []string{"first", "skipped", "third"} {
+			east.publish(uint16(i+1), "devices/e/inbox", payload)
+			if payload == "skipped" {
+				pass(time.Second)
+				continue
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			sh.Flush(ctx, []fsm.DeviceKey{"e"})
+			cancel()
+		}
+		w.west.behave(behaviour{})
+		pass(3 * time.Second)
+		west := w.west.listLinks()[1]
+		west.acknowledge(west.expectMessage("first").ID)
+		pass(time.Second)
+		west.expectSilence()
+	})
+}
+
 // East has later messages for the device, which it fetches before those at north. Only the copy at west keeps the order.
 func TestCopyForAnOldSessionOutlastsASecondMove(t *testing.T) {
 	for _, returns := range []bool{true, false} {
@@ -231,6 +258,29 @@ func TestLateNoteOfALossIsKept(t *testing.T) {
 		pass(2 * time.Second)
 		wantEqual(t, "north", findMember(sh, "north").ShareMember, lost)
 	})
+}
+
+func TestTopicStaysWhileItHoldsCopies(t *testing.T) {
+	for _, answers := range []bool{true, false} {
+		runShare(t, "groups/#", func(t *testing.T, w *world, sh *Share, north *broker) {
+			wantEqual(t, "it stays without copies", sh.MustStay(), false)
+			for i := range uint16(smallestWindow) {
+				w.east.link().publish(i+1, "groups/hall", "on")
+				w.west.link().acknowledge(w.west.link().expectMessage("on").ID)
+			}
+			pass(2 * time.Second)
+			wantEqual(t, "it stays for north", sh.MustStay(), true)
+			for range smallestWindow {
+				if id := north.link().expectMessage("on").ID; answers {
+					north.link().acknowledge(id)
+				}
+			}
+			pass(2 * time.Second)
+			wantEqual(t, "it still stays", sh.MustStay(), !answers)
+			pass(10 * time.Second)
+			wantEqual(t, "it stays for ever", sh.MustStay(), false)
+		})
+	}
 }
 
 func TestTablesKnowOfAHoldBeforeTheOriginIsAcknowledged(t *testing.T) {

@@ -149,10 +149,14 @@ func (sh *Share) listMember(l *leg) (values, error) {
 	sh.mu.Unlock()
 	defer sh.mu.Lock()
 	maps.DeleteFunc(found, func(topic string, p storedValue) bool {
-		_, isDevice := sh.srv.opts.Tables.Device(sh.srv.opts.Router.DeviceKey(topic))
-		return isDevice || isGatewayTopic(p.Topic)
+		return sh.isOfKnownDevice(topic) || isGatewayTopic(p.Topic)
 	})
 	return found, err
+}
+
+func (sh *Share) isOfKnownDevice(topic string) bool {
+	_, known := sh.srv.opts.Tables.Device(sh.srv.opts.Router.DeviceKey(topic))
+	return known
 }
 
 func (sh *Share) listAllValues(l *leg) (values, error) {

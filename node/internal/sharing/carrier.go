@@ -37,11 +37,14 @@ const (
 	maxSilence = 3
 	// handOverTime is how long a gateway that leaves waits for the next ones to take its topics.
 	handOverTime = 3 * checkInterval
+	// maxHoldWait is how long it waits before that, while it holds copies for a broker that is down.
+	maxHoldWait = 10 * time.Second
 )
 
 var (
 	willingCall = rpc.Method[rpc.None, bool]{Name: "sharing-willing", Timeout: time.Second}
-	releaseCall = rpc.Method[uint64, rpc.None]{Name: "sharing-release", Timeout: 3 * time.Second}
+	// releaseCall answers whether the gateway keeps the topic for now.
+	releaseCall = rpc.Method[uint64, bool]{Name: "sharing-release", Timeout: 3 * time.Second}
 )
 
 // Peer is this gateway among the others. *peer.Peer is one.
@@ -82,9 +85,12 @@ type Carrier struct {
 func (c *Carrier) Calls() map[string]peer.Call {
 	mux := rpc.Mux{}
 	willingCall.Serve(mux, func(context.Context, rpc.None) (bool, error) { return c.isWilling(), nil })
-	releaseCall.Serve(mux, func(_ context.Context, id uint64) (rpc.None, error) {
+	releaseCall.Serve(mux, func(_ context.Context, id uint64) (bool, error) {
+		if c.mustKeep(c.listShares()[id]) {
+			return true, nil
+		}
 		c.closeShare(id)
-		return rpc.None{}, nil
+		return false, nil
 	})
 	reachesCall.Serve(mux, c.answerReaches)
 	statusCall.Serve(mux, c.answerStatus)
@@ -98,9 +104,28 @@ func (c *Carrier) canCarry() bool {
 		time.Now().UnixNano() > c.yieldEnd.Load()
 }
 
+// mustKeep reports whether a share, which may be nil, would lose messages if it went to another gateway now.
+func (c *Carrier) mustKeep(share *application.Share) bool {
+	return share != nil && c.canCarry() && share.MustStay()
+}
+
+// awaitHeldCopies waits until the topics may leave, for at most half of the time that ctx has left.
+func (c *Carrier) awaitHeldCopies(ctx context.Context) {
+	limit := maxHoldWait
+	if end, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(end)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for ctx.Err() == nil && slices.ContainsFunc(slices.Collect(maps.Values(c.listShares())), c.mustKeep) {
+		sleep.For(ctx, checkInterval/10)
+	}
+}
+
 // HandOver offers the topics to other gateways, and waits a moment for them. This one carries each topic until another asks
 // for it, because brokers queue no QoS 0 messages meanwhile. Call it while peers can still reach this process, before Pause.
 func (c *Carrier) HandOver(ctx context.Context) {
+	c.awaitHeldCopies(ctx)
 	if len(c.listShares()) == 0 || len(c.listAlive(c.Tables.Topology())) < 2 {
 		return
 	}
@@ -155,13 +180,21 @@ func (c *Carrier) assignShares(ctx context.Context, t *fsm.Topology, s *survey) 
 		if share != nil && !c.seesMajority(t) && share.IsContested() {
 			c.yieldEnd.Store(time.Now().Add(yieldTime + rand.N(yieldTime/3)).UnixNano())
 		}
-		if topic.Stopped != "" || !c.canCarry() || !s.isOwn(ctx, t, topic.ID, share != nil) {
+		if topic.Stopped != "" || !c.canCarry() {
+			continue
+		}
+		if !s.isOwn(ctx, t, topic.ID, share != nil) {
+			if c.mustKeep(share) {
+				delete(left, topic.ID)
+			}
 			continue
 		}
 		if delete(left, topic.ID); !c.leaving.Load() && (share == nil || !share.IsCurrent(topic)) {
 			c.closeShare(topic.ID)
-			releaseCall.AskEach(ctx, c.Peer, s.listResponsive(t), topic.ID)
-			c.openShare(topic)
+			answers := releaseCall.AskEach(ctx, c.Peer, s.listResponsive(t), topic.ID)
+			if !slices.ContainsFunc(answers, func(a rpc.Answer[bool]) bool { return a.Reply }) {
+				c.openShare(topic)
+			}
 		}
 	}
 	for id := range left {
