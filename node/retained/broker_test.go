@@ -31,6 +31,7 @@ type fakeBroker struct {
 	quirks
 	values  map[string]string
 	repeats []string // topics of the live messages that were marked as retained values
+	marked  []string // topics of the retained messages with that mark
 	clients []*fakeClient
 	second  int64 // in which the broker has stored `writes` messages
 	writes  int
@@ -107,6 +108,9 @@ func (b *fakeBroker) handlePacket(c *fakeClient, h packet.Header, body []byte) {
 		if b.refused != "" && strings.HasPrefix(string(p.Topic), b.refused) {
 			c.out <- packet.Ack{Type: mqtt.PUBACK, ID: p.ID, Codes: []byte{mqtt.CodeNotAuthorized}}.Append(nil, mqtt.V5)
 			return
+		}
+		if q := p; q.Retain && q.CutRetainedMark() {
+			b.marked = append(b.marked, string(p.Topic))
 		}
 		if b.publish(p); p.QoS > 0 {
 			c.out <- mqtt.AppendAck(nil, mqtt.PUBACK, p.ID)

@@ -232,7 +232,8 @@ func (c *connection) publishAll(call *call) error {
 			Topic: []byte(m.Topic), Payload: []byte(m.Payload), Properties: []byte(m.Properties), QoS: m.QoS,
 			Retain: !call.live,
 		}
-		if marked := p; call.live { // the application listener restores the flag for Retain As Published
+		if marked := p; call.needsMark(m) {
+			marked.CutRetainedMark() // of an earlier copy
 			if marked.MarkRetained(); c.maxSize == 0 || uint32(marked.Size(c.version)) <= c.maxSize {
 				p = marked
 			}

@@ -28,6 +28,14 @@ type Request struct {
 	live  bool // publish without the retain flag
 	watch bool // subscribe before publishing, to learn which of the topics the channel may read
 	ping  bool // with watch: send a test message that is not retained to each filter
+
+	sharedTopics []*fsm.SharedTopic
+}
+
+// needsMark reports whether a message must say that it repeats a value. The application listener restores the retain flag
+// of a live one. A shared topic would take a copy for a new value, and let it replace a newer one.
+func (r *Request) needsMark(m Message) bool {
+	return r.live || slices.ContainsFunc(r.sharedTopics, func(s *fsm.SharedTopic) bool { return packet.Matches(s.Filter, m.Topic) })
 }
 
 // Listing answers a Request.

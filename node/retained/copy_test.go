@@ -274,3 +274,17 @@ func TestSecondRunDeletesOnlyOnProof(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyCopiesOnSharedTopicsAreMarked(t *testing.T) {
+	simulate(t, quirks{}, func(w *world) {
+		w.Write(&fsm.PutSharedTopic{Filter: "devices/+/note"})
+		w.setValues(west, values{"note": "1", "config": "2"})
+		w.runCopy(w.newCopy("pump", west, east))
+		w.wantValues(east, values{"note": "1", "config": "2"})
+		w.brokers[east].change(func() {
+			if got := fmt.Sprint(w.brokers[east].marked); got != "[devices/pump/note]" {
+				w.t.Errorf("marked copies: %s", got)
+			}
+		})
+	})
+}

@@ -100,6 +100,7 @@ func (s *Store) Close() {
 
 // Exchange implements Brokers.
 func (s *Store) Exchange(ctx context.Context, at fsm.Place, r Request) (Listing, error) {
+	r.sharedTopics = s.tables.Topology().SharedTopics
 	c := newCall(ctx, r)
 	if len(r.Publish)+len(r.Filters) == 0 {
 		return c.listing, nil

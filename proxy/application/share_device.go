@@ -104,3 +104,9 @@ func (sh *Share) findFormerPlace(t *fsm.Topology, key fsm.DeviceKey, c *crossing
 	}
 	return fsm.Leg{}, false
 }
+
+// isCarried reports whether a message is a device's value that a carry has brought to its new broker. It must not go back to
+// the old one, which may have a newer value by now.
+func (sh *Share) isCarried(c *crossing) bool {
+	return c.Retain && c.CutRetainedMark() && sh.isOfKnownDevice(string(c.Topic))
+}

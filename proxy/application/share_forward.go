@@ -52,7 +52,7 @@ func (sh *Share) forwardNext(l *leg) bool {
 	c := &crossing{Publish: d.Publish, origin: l, receipt: receipt{d.link, d.ID, d.QoS}, cost: d.cost}
 	earlier, marked := cutMark(&c.Publish)
 	expired := !d.arrived.IsZero() && c.ReduceExpiry(time.Since(d.arrived))
-	if expired || sh.stopReason != "" || isGatewayTopic(c.Topic) || marked && sh.hasCrossed(c, earlier) {
+	if expired || sh.stopReason != "" || isGatewayTopic(c.Topic) || marked && sh.hasCrossed(c, earlier) || sh.isCarried(c) {
 		c.receipt.send()
 		return true
 	}

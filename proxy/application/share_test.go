@@ -505,3 +505,14 @@ func TestValueThatACarryBringsBackIsNoLoop(t *testing.T) {
 		})
 	}
 }
+
+func TestCarriedValueDoesNotGoBack(t *testing.T) {
+	runShare(t, "devices/+/note", func(t *testing.T, w *world, _ *Share, _ *broker) {
+		copied := packet.Publish{Topic: []byte("devices/w/note"), Payload: []byte("old"), Retain: true}
+		copied.MarkRetained()
+		w.east.link().send(&copied)
+		copied.Payload = []byte("new") // from a client that passes properties on
+		w.east.link().send(&copied)
+		w.west.link().expectMessage("new")
+	})
+}

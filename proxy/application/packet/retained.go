@@ -6,7 +6,7 @@ import (
 )
 
 // retainedMark is the user property of a retained value that a gateway repeats without the retain flag, because with the
-// flag it could overwrite a newer value.
+// flag it could overwrite a newer value. On a shared topic, the stored copies of a carry have it too.
 const retainedMark = "turnout-retained"
 
 // sumContent ties a mark to its message, because a device may copy the properties of a request into its reply.
