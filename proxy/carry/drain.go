@@ -15,7 +15,7 @@ func (s *source) takePacket(p piece) {
 	case p.kind == mqtt.PUBLISH, p.kind == mqtt.PUBREL, p.kind == 0:
 		s.absent, s.recreated = false, false // whatever its CONNACK said
 		s.proof.noteMessage(p)
-		s.noteGap(p)
+		s.t.noteSharedTopics(p)
 		s.t.layer.add(&s.feed, p)
 	case p.more:
 		s.leave(fsm.CarryInterrupted) // no other packet has a reason to be this long

@@ -60,24 +60,48 @@ func (c *Carrier) ListReordered(topic uint64) (devices []fsm.DeviceKey, more boo
 	return c.gaps.list(time.Now(), topic)
 }
 
-// noteGap sees each message of a source.
-func (s *source) noteGap(p piece) {
-	t, topo := s.t, s.t.carrier.tables.Topology()
-	if hasOtherQueue := t.resumed || s.retried || len(t.sources) > 1; p.kind != mqtt.PUBLISH || !hasOtherQueue {
+// noteSharedTopics sees the packets of all brokers.
+func (t *transfer) noteSharedTopics(p piece) {
+	if p.kind != mqtt.PUBLISH || t.finished {
 		return
 	}
-	for _, shared := range topo.SharedTopics {
-		hasGap := func(other *source) bool { return t.hasGap(topo, shared, other.place) }
-		anyGap := slices.ContainsFunc(t.sources, hasGap) || t.resumed && t.hasGap(topo, shared, t.arrival.At)
-		if !anyGap || slices.Contains(t.gaps, shared.ID) {
+	for _, shared := range t.carrier.tables.Topology().SharedTopics {
+		if _, heard := t.gaps[shared.ID]; heard {
 			continue
 		}
-		if head, _ := mqtt.ParsePublishHead(p.data); fsm.FiltersOverlap(string(head.Topic), shared.Filter) {
-			t.gaps = append(t.gaps, shared.ID)
+		head, _ := mqtt.ParsePublishHead(p.data)
+		if !head.Retain && fsm.FiltersOverlap(string(head.Topic), shared.Filter) {
+			if t.gaps == nil {
+				t.gaps = map[uint64]bool{}
+			}
+			t.gaps[shared.ID] = false
+		}
+	}
+}
+
+// reportGaps runs at every step, because the tables may learn of a loss after the messages have come.
+func (t *transfer) reportGaps() {
+	hasTwoQueues := t.resumed || len(t.sources) > 1 || slices.ContainsFunc(t.sources, (*source).hasFailed)
+	if len(t.gaps) == 0 || !hasTwoQueues {
+		return
+	}
+	topo := t.carrier.tables.Topology()
+	for _, shared := range topo.SharedTopics {
+		if reported, heard := t.gaps[shared.ID]; reported || !heard {
+			continue
+		}
+		hasGap := func(s *source) bool {
+			isEmptied := s.denies && (s.wasDown || s.retried) && len(t.sources) > 1
+			return isEmptied || t.hasGap(topo, shared, s.place)
+		}
+		if slices.ContainsFunc(t.sources, hasGap) || t.resumed && t.hasGap(topo, shared, t.arrival.At) {
+			t.gaps[shared.ID] = true
 			t.carrier.gaps.add(time.Now(), shared.ID, t.arrival.Owner.Key)
 		}
 	}
 }
+
+func (s *source) hasFailed() bool { return s.retried || !s.outage.IsZero() }
 
 // hasGap reports whether the device's queue at a place may lack messages of a shared topic.
 func (t *transfer) hasGap(topo *fsm.Topology, shared *fsm.SharedTopic, at fsm.Place) bool {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+	"github.com/turnout-mqtt/turnout/test/harness/await"
 )
 
 func TestQueueWithAGapIsReported(t *testing.T) {
@@ -49,6 +50,25 @@ func TestQueueWithAGapIsReported(t *testing.T) {
 			}
 		})
 	}
+}
+
+// West stays down, so the shared topic gives up on it and repeats the messages at east.
+func TestLossAfterTheMessagesIsReported(t *testing.T) {
+	w := newWorld(t, mqtt.V5, 1)
+	w.carrier.timing.outage = soon
+	w.tables.Write(&fsm.PutSharedTopic{Filter: commands})
+	device, east := w.arrive("east", false)
+	w.resume("west").close()
+	east.grant(1)
+	east.send(w.message(0, 0, "second"))
+	device.expect(w.connack(true, 0), w.message(0, 0, "second"))
+	topo := w.tables.Topology()
+	id, member := topo.SharedTopics[0].ID, fsm.ShareMember{Leg: topo.Cluster("west").Legs()[0], LossMillis: time.Now().UnixMilli()}
+	w.tables.Write(&fsm.NoteSharedTopic{ID: id, Members: []fsm.ShareMember{member}})
+	await.True(t, "the report", func() bool {
+		got, _ := w.carrier.ListReordered(id)
+		return slices.Contains(got, pump.Key)
+	})
 }
 
 func TestGapsNameTheLatestDevicesForAWhile(t *testing.T) {

@@ -123,6 +123,7 @@ func (l *layer) routeFromTarget(p piece) {
 	if p.kind != 0 {
 		l.hiding = p.kind == mqtt.PUBLISH && l.hideMessage(p)
 		l.noteOverlap(p)
+		l.t.noteSharedTopics(p)
 	}
 	switch {
 	case l.hiding:

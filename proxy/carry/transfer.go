@@ -38,7 +38,7 @@ type transfer struct {
 	holder  *source   // the one to which gateways publish; nil if an earlier connection has switched
 	backlog backlog
 	subacks subacks
-	gaps    []uint64 // the shared topics for which the device is reported
+	gaps    map[uint64]bool // the shared topics that have had messages, and whether the device is reported for them
 
 	// When each step was taken; zero until then.
 	started, admitted, prepared, subscribed, greeted, announced, switchFailed, switched time.Time
@@ -112,6 +112,7 @@ func (t *transfer) advance() {
 		t.greeted, t.present = now, t.isSessionPresent()
 		t.layer.greet(t.present)
 	}
+	t.reportGaps()
 	t.releaseAnswers()
 	t.layer.answerReleases()
 	awaitsDevice := !gone && (t.greeted.IsZero() || t.announced.IsZero() && !t.refused || len(t.subacks.held) > 0)
