@@ -35,7 +35,7 @@ func (p *partition) answerQuery(h *holder, r *record) {
 		h.notify(kindGone, *r)
 	case !e.has(flagQueued):
 		e.flags |= flagQueued
-		p.barrier.next = append(p.barrier.next, e)
+		p.barrier.next = appendInTurns(p.barrier.next, e)
 	}
 }
 

@@ -73,7 +73,7 @@ func (h dueHeap) Swap(i, j int) {
 
 func (h *dueHeap) Push(x any) {
 	x.(*departure).position = len(*h)
-	*h = append(*h, x.(*departure))
+	*h = appendInTurns(*h, x.(*departure))
 }
 
 func (h *dueHeap) Pop() any {

@@ -24,7 +24,7 @@ type onlineEvent struct {
 func (q *onlineQueue) add(s *session.Session, e onlineEvent) {
 	old, waits := q.events[s]
 	if !waits {
-		q.order = append(q.order, s)
+		q.order = appendInTurns(q.order, s)
 	}
 	if q.events == nil {
 		q.events = map[*session.Session]onlineEvent{}

@@ -1,6 +1,9 @@
 package directory
 
-import "runtime"
+import (
+	"runtime"
+	"slices"
+)
 
 // stepsPerTurn is about half a millisecond of work on records.
 const stepsPerTurn = 256
@@ -13,4 +16,17 @@ func (t *turns) countStep() {
 	if t.steps++; t.steps%stepsPerTurn == 0 {
 		runtime.Gosched()
 	}
+}
+
+// appendInTurns is append for a list that can reach millions of pointers. It copies a full list in pieces; see maxChunk.
+func appendInTurns[T any](list []*T, item *T) []*T {
+	if len(list) < cap(list) || len(list) <= maxChunk {
+		return append(list, item)
+	}
+	grown := make([]*T, 0, len(list)+len(list)/2)
+	for piece := range slices.Chunk(list, maxChunk) {
+		grown = append(grown, piece...)
+		runtime.Gosched()
+	}
+	return append(grown, item)
 }
