@@ -76,11 +76,6 @@ var excuses = []struct {
 		evidence.hasSenderReconnected,
 	},
 	{
-		"the alarm `shared_topic_order` names the device",
-		"shared messages that its old broker missed come late. Those that overtook them then come again, in order",
-		evidence.hasShareOrderAlarm,
-	},
-	{
 		"the alarm `shared_topic_loss` names the shared topic",
 		"its messages of a round in which a broker stayed down for over 10 s or restarted empty",
 		evidence.hasShareLossAlarm,

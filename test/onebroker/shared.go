@@ -214,30 +214,3 @@ func (e evidence) hasShareLossAlarm() bool {
 		return (o.Do == StopBroker || o.Do == EmptyBroker) && o.Round == e.sent.Round && slices.ContainsFunc(e.record.Alarms, namesIt)
 	})
 }
-
-// hasShareOrderAlarm covers a message that the broker with the device's session missed, because it stayed down or
-// restarted empty.
-func (e evidence) hasShareOrderAlarm() bool {
-	filter := e.history.findShare(e.Topic)
-	namesBoth := func(alarm string) bool {
-		return strings.HasPrefix(alarm, "shared_topic_order") && strings.Contains(alarm, filter) &&
-			strings.Contains(alarm, `"`+e.Client+`"`)
-	}
-	missedIt := func(o *Outage) bool {
-		return (o.Do == StopBroker || o.Do == EmptyBroker) && o.Round == e.sent.Round && slices.Contains(o.Held.Sessions, e.Client)
-	}
-	return e.Kind == Reordered && filter != "" && slices.ContainsFunc(e.record.Alarms, namesBoth) &&
-		e.hasOutage(missedIt) && e.hasFinalCopiesInOrder()
-}
-
-// hasFinalCopiesInOrder reports whether the last copies of a message, and of the later ones of its stream, came in the order
-// of their publication. Subscribers with QoS 1 can rely on that (MQTT 3.1.1, 4.6).
-func (e evidence) hasFinalCopiesInOrder() bool {
-	var numbers []int
-	for _, m := range e.record.Received[e.Client] {
-		if s := e.record.Sent[m.Payload]; s != nil && s.Stream == e.sent.Stream && s.Number >= e.sent.Number {
-			numbers = append(slices.DeleteFunc(numbers, func(n int) bool { return n == s.Number }), s.Number)
-		}
-	}
-	return slices.IsSorted(numbers)
-}

@@ -62,26 +62,6 @@ func TestSharedMessagesKeepTheOrderOfOneConnection(t *testing.T) {
 	})
 }
 
-func TestMissedMessageComesLateOnlyWithAnAlarm(t *testing.T) {
-	var (
-		late, down = gets(meter, "b", "a", "b", "probe"), fails(StopBroker, "w1", 13, holdings{[]string{meter}, []string{}})
-		told       = alarms(`shared_topic_order: "rooms/#": out of order to "` + meter + `"`)
-		other      = alarms(`shared_topic_order: "rooms/#": out of order to "meter-9"`)
-		loss       = alarms(`shared_topic_loss: "rooms/#": west/w1 missed a message`)
-	)
-	shares := func(h *History, r *Record) {
-		h.Shares, r.Sent["a"].Topic, r.Sent["b"].Topic = true, roomTopic, roomTopic
-		r.Sent["a"].Round = 1
-	}
-	checkVerdicts(t, shares, map[string]verdict{
-		"the alarm names the device": {Reordered, true, []change{late, down, told}},
-		"it names another":           {Reordered, false, []change{late, down, other}},
-		"only the loss is reported":  {Reordered, false, []change{late, down, loss}},
-		"the older one comes last":   {Reordered, false, []change{gets(meter, "b", "a", "probe"), down, told}},
-		"another broker was down":    {Reordered, false, []change{late, fails(StopBroker, "w2", 13, holdings{}), told}},
-	})
-}
-
 func TestCarryMayReplayASharedValue(t *testing.T) {
 	sees := func(payloads ...string) change {
 		return func(h *History, r *Record) {
