@@ -43,8 +43,10 @@ const (
 
 var (
 	willingCall = rpc.Method[rpc.None, bool]{Name: "sharing-willing", Timeout: time.Second}
-	// releaseCall answers whether the gateway keeps the topic for now.
-	releaseCall = rpc.Method[uint64, bool]{Name: "sharing-release", Timeout: 3 * time.Second}
+	// claimCall answers whether the gateway keeps the topic for now.
+	claimCall = rpc.Method[uint64, bool]{Name: "sharing-claim", Timeout: 3 * time.Second}
+	// releaseCall comes from a gateway that lacks claimCall, and takes the topic in any case.
+	releaseCall = rpc.Method[uint64, rpc.None]{Name: "sharing-release", Timeout: 3 * time.Second}
 )
 
 // Peer is this gateway among the others. *peer.Peer is one.
@@ -85,12 +87,16 @@ type Carrier struct {
 func (c *Carrier) Calls() map[string]peer.Call {
 	mux := rpc.Mux{}
 	willingCall.Serve(mux, func(context.Context, rpc.None) (bool, error) { return c.isWilling(), nil })
-	releaseCall.Serve(mux, func(_ context.Context, id uint64) (bool, error) {
+	claimCall.Serve(mux, func(_ context.Context, id uint64) (bool, error) {
 		if c.mustKeep(c.listShares()[id]) {
 			return true, nil
 		}
 		c.closeShare(id)
 		return false, nil
+	})
+	releaseCall.Serve(mux, func(_ context.Context, id uint64) (rpc.None, error) {
+		c.closeShare(id)
+		return rpc.None{}, nil
 	})
 	reachesCall.Serve(mux, c.answerReaches)
 	statusCall.Serve(mux, c.answerStatus)
@@ -191,7 +197,7 @@ func (c *Carrier) assignShares(ctx context.Context, t *fsm.Topology, s *survey) 
 		}
 		if delete(left, topic.ID); !c.leaving.Load() && (share == nil || !share.IsCurrent(topic)) {
 			c.closeShare(topic.ID)
-			answers := releaseCall.AskEach(ctx, c.Peer, s.listResponsive(t), topic.ID)
+			answers := claimCall.AskEach(ctx, c.Peer, s.listResponsive(t), topic.ID)
 			if !slices.ContainsFunc(answers, func(a rpc.Answer[bool]) bool { return a.Reply }) {
 				c.openShare(topic)
 			}
