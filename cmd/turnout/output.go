@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"strconv"
@@ -49,13 +50,19 @@ type field struct{ name, value string }
 
 // printFields prints one object, a line for each field that has a value.
 func (a *app) printFields(fields []field) error {
-	w := tabwriter.NewWriter(a.stdout, 0, 8, 2, ' ', 0)
+	// A tabwriter writes cell by cell, so a program in the background could print into the middle of a line.
+	var text bytes.Buffer
+	w := tabwriter.NewWriter(&text, 0, 8, 2, ' ', 0)
 	for _, f := range fields {
 		if f.value != "" {
 			fmt.Fprintf(w, "%s\t%s\n", f.name, cell(f.value))
 		}
 	}
-	return w.Flush()
+	if err := w.Flush(); err != nil {
+		return err
+	}
+	_, err := text.WriteTo(a.stdout)
+	return err
 }
 
 // cell returns text as it may appear on a terminal: what a device or a broker chose could hold escape sequences or
