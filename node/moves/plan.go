@@ -269,6 +269,9 @@ func (m *Moves) PlanMove(ctx context.Context, in client.MoveSpec) (client.MovePl
 	}
 	out.Seconds = roundUpSeconds(estimateDuration(&p.spec, p.devices, out.Connected, closeRate))
 	out.Warnings = append(out.Warnings, p.warnings(topo, to)...)
+	if after := m.tables.DevicesIn(to.ID) + p.devices; to.Spec.Capacity > 0 && after > int(to.Spec.Capacity) && !p.spec.Rebalance {
+		out.Warnings = append(out.Warnings, fmt.Sprintf("cluster %s will have %d devices, above its capacity of %d", to.Name, after, to.Spec.Capacity))
+	}
 	out.Assessment = p.tally.Finish(ctx)
 	for _, f := range out.Assessment.Findings { // for clients that know no assessments
 		out.Warnings = append(out.Warnings, f.Text())

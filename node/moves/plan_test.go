@@ -60,6 +60,20 @@ func TestPlan(t *testing.T) {
 	}
 }
 
+func TestPlanWarnsAboveCapacity(t *testing.T) {
+	w := newWorld(t, 100)
+	w.Assign(key(3), "east")
+	for capacity, want := range map[uint32]bool{0: false, 99: true, 100: false} {
+		spec := w.Topology().Cluster("east").Spec
+		spec.Capacity = capacity
+		w.Write(&fsm.PutCluster{Name: "east", Spec: spec})
+		p, err := w.moves.PlanMove(t.Context(), westToEast(10))
+		if err != nil || strings.Contains(strings.Join(p.Warnings, "\n"), "100 devices, above its capacity") != want {
+			t.Errorf("capacity %d: warnings %q, %v", capacity, p.Warnings, err)
+		}
+	}
+}
+
 // A refusal counts only if the tables have everything that was acknowledged.
 func TestPlanBehindTheOtherGateways(t *testing.T) {
 	w := newWorld(t, 100)
