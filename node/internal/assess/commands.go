@@ -257,7 +257,8 @@ func (t *Tally) addAll(ctx context.Context, restored *fsm.Tables) error {
 	})
 	for id, devices := range readdressed {
 		at := fsm.Place{Cluster: t.before.topo.ClusterOfNode(id).ID, Node: id}
-		t.report.add(ofDevices(brokerReplaced, fmt.Sprintf("will lose their sessions if the new address of %s is another broker",
+		t.report.add(ofDevices(brokerReplaced, fmt.Sprintf("will lose their sessions if the new address of %s is another broker, "+
+			"and will then miss messages until they reconnect",
 			describePlace(t.before.topo, at)), "for another broker, add a node and drain this one"), *devices)
 	}
 	return err
