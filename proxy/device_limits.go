@@ -36,7 +36,7 @@ func (d *DeviceGuards) noteLeft(s *session.Session, cause relay.Cause, ending *s
 	d.limits.NoteLeft(s, ending != nil && ending.Cause != relay.CauseDuplicate)
 	if cause == relay.CauseUpstreamEnd || cause == relay.CauseUpstreamReset || cause == relay.CauseDuplicate ||
 		s.GotDisconnect() {
-		client := limit.Client{Key: s.Key, ClientID: s.ClientID(), Cluster: s.Place.Cluster, Remote: s.Remote()}
+		client := limit.Client{Key: s.Key, ClientID: s.ClientID(), IDTail: s.IDTail(), Cluster: s.Place.Cluster, Remote: s.Remote()}
 		d.Kicks.Note(client, s.Since(), time.Now())
 	}
 }

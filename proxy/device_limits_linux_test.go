@@ -234,3 +234,21 @@ func TestConnectLimitCountsLongIdentifiersApart(t *testing.T) {
 	}
 	eventually(t, "the limit", func() bool { return w.tryLogin(prefix+"a", "right") == 3 })
 }
+
+func TestTrafficLimitCountsLongIdentifiersApart(t *testing.T) {
+	t.Parallel()
+	x, prefix := newLineage(t).start(), strings.Repeat("p", 300)
+	x.setLimits(fsm.DeviceLimits{MessagesPerSecond: 1, BurstSeconds: 1000})
+	stream := makeNumbered(1000) // a device with the debt of another would need a second for each
+	for i, end := range []string{"a", "b"} {
+		d, v := x.join(t, "tcp", entry{}, packet3(prefix+end), accept3)
+		x.awaitLimited(i + 1)
+		_, _ = d.Write(stream)
+		expectStream(t, v, stream)
+		_, _ = d.Write(stream)
+	}
+	eventually(t, "two offenders", func() bool {
+		list := x.gw.Guards().Offenders.List(time.Now())
+		return len(list) == 2 && list[0].ClientID == prefix[:maxShownID]
+	})
+}

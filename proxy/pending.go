@@ -72,6 +72,7 @@ type pendingConn struct {
 	persistent bool   // the device asked for a session that outlasts the connection
 	clientID   string // at most maxShownID bytes
 	username   string // the same
+	idTail     uint64 // see session.Info
 	key        fsm.DeviceKey
 	tenant     fsm.Tenant
 	admitted   bool   // Admission.Leave is due

@@ -31,7 +31,7 @@ func (p *pendingConn) adoptAssignedID() (waits bool) {
 		return false
 	}
 	c.ClientID = ack.AssignedClientID
-	p.clientID = string(c.ClientID[:min(len(c.ClientID), maxShownID)])
+	p.keepClientID(c.ClientID)
 	v := p.g.views.get()
 	if v.Identity == nil {
 		return false

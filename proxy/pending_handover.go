@@ -32,7 +32,7 @@ func (p *pendingConn) handOver() {
 	}
 	g.metrics.duration.Observe(p.ls.loop.Now().Sub(p.accepted).Seconds())
 	info := session.Info{
-		Key: p.key, ClientID: p.clientID, Tenant: p.tenant, Place: place, Away: p.awayFrom(u.node),
+		Key: p.key, ClientID: p.clientID, IDTail: p.idTail, Tenant: p.tenant, Place: place, Away: p.awayFrom(u.node),
 		Remote: p.deviceAddr(), Since: p.accepted, Begun: p.begun, Index: p.index, Listener: p.listener.number,
 		Version: p.version, MaxPacket: p.maxPacket, Clean: p.clean, DelayedWill: p.delayed, Will: p.will,
 	}

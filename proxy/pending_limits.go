@@ -23,8 +23,7 @@ type pendingLimits struct {
 
 func (p *pendingConn) describeLogin(c *mqtt.Connect) limit.Login {
 	login := limit.Login{
-		Client:   limit.Client{Key: p.key, ClientID: p.clientID, Username: p.username, Remote: p.deviceAddr()},
-		RestOfID: c.ClientID[min(len(c.ClientID), maxShownID):],
+		Client:   limit.Client{Key: p.key, ClientID: p.clientID, IDTail: p.idTail, Username: p.username, Remote: p.deviceAddr()},
 		Password: c.Password, AuthData: c.AuthData, CommonName: certificateOf(p.tls).CommonName, ServerName: p.tls.ServerName,
 	}
 	if p.decision.Cluster != nil {
@@ -43,7 +42,8 @@ func (p *pendingConn) guardGatewayRates(c *mqtt.Connect) bool {
 		key, _, _ := v.Identity.Request(p.ls.keyBytes[:0], c, certificateOf(p.tls), v.Topology.Settings.Secret, 0)
 		p.key = fsm.DeviceKey(key)
 	}
-	p.clientID, p.limits.atGateway = shown(c.ClientID), true
+	p.keepClientID(c.ClientID)
+	p.limits.atGateway = true
 	return p.takeTicket(c)
 }
 
@@ -150,5 +150,5 @@ func (p *pendingConn) sharesKey() bool {
 		return false
 	}
 	others, _ := p.g.sessions.List(session.Filter{Key: p.key}, 0, 2)
-	return slices.ContainsFunc(others, func(s *session.Session) bool { return s.ClientID() != p.clientID })
+	return slices.ContainsFunc(others, func(s *session.Session) bool { return s.ClientID() != p.clientID || s.IDTail() != p.idTail })
 }

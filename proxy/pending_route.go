@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"strings"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 	"github.com/turnout-mqtt/turnout/proxy/route"
@@ -12,6 +14,16 @@ import (
 
 // maxShownID is how many bytes of a client identifier the list of sessions shows. Longer ones would fill the memory.
 const maxShownID = session.MaxClientID
+
+// keepClientID shares the memory of the key if the two are equal. The hash of a long identifier is the same in all gateways.
+func (p *pendingConn) keepClientID(id []byte) {
+	if p.clientID = string(p.key); p.clientID != string(id) {
+		p.clientID = shown(id)
+	}
+	if len(id) > maxShownID {
+		p.idTail = xxhash.Sum64(id[maxShownID:])
+	}
+}
 
 // route asks for a place, makes the device key and decides where the CONNECT goes. It returns false when the device was refused or has to wait.
 func (p *pendingConn) route(c *mqtt.Connect) bool {
@@ -59,9 +71,7 @@ func (p *pendingConn) route(c *mqtt.Connect) bool {
 		return false
 	}
 	p.key, p.known = fsm.DeviceKey(key), req.Found
-	if p.clientID = string(p.key); p.clientID != string(c.ClientID) {
-		p.clientID = string(c.ClientID[:min(len(c.ClientID), maxShownID)])
-	}
+	p.keepClientID(c.ClientID)
 	p.decision = route.Decide(v, &req, g.health, g.cfg.MaxAttempts)
 	if r := p.decision.Refusal; r != route.Routed {
 		if chosen {

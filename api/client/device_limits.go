@@ -21,7 +21,7 @@ type Offender struct {
 	ClientID  string    `json:"client_id" doc:"MQTT client identifier"`
 	Cluster   string    `json:"cluster,omitempty" doc:"Missing if the device was refused before it was routed"`
 	Limit     string    `json:"limit" doc:"connects, messages or bytes; loop: reconnects under a shared rate; client_id: a fight"`
-	Action    string    `json:"action" doc:"What the gateway did last: slowed, refused or reported"`
+	Action    string    `json:"action" doc:"What the gateway did: slowed, refused or reported. Each has its own item"`
 	Count     uint64    `json:"count" doc:"Connects, messages or bytes that this happened to; recent takeovers in a fight"`
 	Seconds   int       `json:"seconds" doc:"Seconds in which the device was above the limit; decides the rank"`
 	Addresses []string  `json:"addresses" nullable:"false" doc:"Up to four IP addresses of the device"`

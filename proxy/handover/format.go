@@ -85,6 +85,7 @@ type sessionState struct {
 	Detailed  bool        `cbor:"25,keyasint,omitempty"`
 	Home      fsm.NodeID  `cbor:"26,keyasint,omitempty"`
 	Debts     limit.Debts `cbor:"30,keyasint,omitzero"`
+	IDTail    uint64      `cbor:"31,keyasint,omitempty"`
 }
 
 // closing is an end that the old process owed to a session of an earlier batch.
@@ -132,7 +133,7 @@ func encodeMessage(format uint8, v any) []byte {
 	if batch, ok := v.(*batchState); ok && format == oldFormat {
 		for i := range batch.Sessions {
 			s := &batch.Sessions[i]
-			s.KeepAlive, s.Messages, s.Detailed, s.Home, s.Debts = 0, [2]uint64{}, false, 0, limit.Debts{}
+			s.KeepAlive, s.Messages, s.Detailed, s.Home, s.Debts, s.IDTail = 0, [2]uint64{}, false, 0, limit.Debts{}, 0
 		}
 	}
 	b, _ := encoding.Marshal(v) // plain data
@@ -155,7 +156,7 @@ func describeSession(id uint64, i session.Info, listener string) sessionState {
 		ID: id, Key: i.Key, ClientID: i.ClientID, Tenant: i.Tenant, Cluster: i.Place.Cluster, Node: i.Place.Node,
 		Away: i.Away, StandbyOf: i.StandbyOf, Remote: i.Remote, Since: i.Since.UnixNano(), Begun: i.Begun, Index: i.Index,
 		Listener: listener, Version: i.Version, MaxPacket: i.MaxPacket, Clean: i.Clean, DelayedWill: i.DelayedWill,
-		Username: i.Username, KeepAlive: i.KeepAlive, Detailed: i.Detailed, Home: i.Home,
+		Username: i.Username, KeepAlive: i.KeepAlive, Detailed: i.Detailed, Home: i.Home, IDTail: i.IDTail,
 	}
 }
 
@@ -164,7 +165,7 @@ func (s *sessionState) toInfo(listener uint8) session.Info {
 		Key: s.Key, ClientID: s.ClientID, Tenant: s.Tenant, Place: session.Place{Cluster: s.Cluster, Node: s.Node},
 		Away: s.Away, StandbyOf: s.StandbyOf, Remote: s.Remote, Since: time.Unix(0, s.Since), Begun: s.Begun, Index: s.Index,
 		Listener: listener, Version: s.Version, MaxPacket: s.MaxPacket, Clean: s.Clean, DelayedWill: s.DelayedWill,
-		Username: s.Username, KeepAlive: s.KeepAlive, Detailed: s.Detailed, Home: s.Home,
+		Username: s.Username, KeepAlive: s.KeepAlive, Detailed: s.Detailed, Home: s.Home, IDTail: s.IDTail,
 	}
 }
 

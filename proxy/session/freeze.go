@@ -40,7 +40,7 @@ func (s *Session) Info() Info {
 		Key: s.Key, ClientID: s.ClientID(), Tenant: s.Tenant, Place: s.Place, Away: s.Away(), StandbyOf: s.StandbyOf(),
 		Remote: s.Remote(), Since: s.Since(), Begun: s.Begun, Index: s.Index, Listener: s.Listener, Version: s.Version,
 		MaxPacket: s.details.maxPacket, Clean: s.flags&flagClean != 0, DelayedWill: s.flags&flagDelayedWill != 0, Will: s.Will,
-		Username: s.Username(), KeepAlive: s.keepAlive, Detailed: s.Detailed(), Home: s.home,
+		Username: s.Username(), KeepAlive: s.keepAlive, Detailed: s.Detailed(), Home: s.home, IDTail: s.IDTail(),
 	}
 }
 

@@ -4,6 +4,7 @@
 package session
 
 import (
+	"encoding/binary"
 	"net/netip"
 	"time"
 
@@ -58,6 +59,8 @@ type Info struct {
 	Detailed bool
 	// Home is the node that a device without a key could not use, or 0. Other devices have it in their record or key.
 	Home fsm.NodeID
+	// IDTail is a hash of what ClientID lacks of a long identifier, or 0. It tells identifiers apart that begin alike.
+	IDTail uint64
 }
 
 // Session is a connected device. There is one for each device, so it holds its Info in a packed form. The exported
@@ -91,7 +94,11 @@ const (
 	flagDelayedWill = 0b01000
 	flagOwnClientID = 0b10000 // the client identifier differs from the key
 	flagDetailed    = 0b100000
+	flagIDTail      = 0b1000000
 )
+
+// idTailBytes is the size of Info.IDTail. It follows details.clientID, so that other sessions need no room for it.
+const idTailBytes = 8
 
 // details are values that most sessions do not need.
 type details struct {
@@ -125,6 +132,10 @@ func newSession(t *Table, i *Info) *Session {
 		s.flags |= flagOwnClientID
 		d.clientID = i.ClientID
 	}
+	if i.IDTail != 0 {
+		s.flags |= flagOwnClientID | flagIDTail
+		d.clientID = string(binary.BigEndian.AppendUint64([]byte(i.ClientID), i.IDTail))
+	}
 	if ip, port := i.Remote.Addr().Unmap(), i.Remote.Port(); ip == i.Tenant.IPv4() && port != 0 {
 		s.port = port
 	} else {
@@ -138,10 +149,21 @@ func newSession(t *Table, i *Info) *Session {
 
 // ClientID returns the client identifier.
 func (s *Session) ClientID() string {
-	if s.flags&flagOwnClientID != 0 {
-		return s.details.clientID
+	switch {
+	case s.flags&flagOwnClientID == 0:
+		return string(s.Key)
+	case s.flags&flagIDTail != 0:
+		return s.details.clientID[:len(s.details.clientID)-idTailBytes]
 	}
-	return string(s.Key)
+	return s.details.clientID
+}
+
+// IDTail returns [Info.IDTail].
+func (s *Session) IDTail() uint64 {
+	if s.flags&flagIDTail == 0 {
+		return 0
+	}
+	return binary.BigEndian.Uint64([]byte(s.details.clientID[len(s.ClientID()):]))
 }
 
 // Remote returns the address of the device. It is not valid when it is unknown.

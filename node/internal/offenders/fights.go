@@ -69,7 +69,7 @@ func (s *Service) answerSuspects(context.Context, struct{}) (suspectsReply, erro
 func (s *Service) listSuspects() (list []suspect) {
 	now := time.Now()
 	for _, local := range s.local.Kicks.ListSuspects(now, maxSuspects) {
-		one := suspect{Device: newDevice(local.Key, local.ClientID, local.Cluster)}
+		one := suspect{Device: newDevice(local.Key, local.ClientID, local.IDTail, local.Cluster)}
 		for _, k := range local.Kicks {
 			one.Kicks = append(one.Kicks, kick{k.Remote.Addr().Unmap().String(), now.Sub(k.Began), now.Sub(k.Ended)})
 		}
@@ -94,7 +94,8 @@ func findFights(now time.Time, answers []rpc.Answer[testimony]) (fights []fight)
 	candidates := map[device]fight{}
 	for _, a := range answers {
 		for _, s := range a.Reply.Suspects {
-			id := device{ClientID: s.Device.ClientID, Cluster: s.Device.Cluster} // a broker knows no device keys
+			id := s.Device
+			id.Key = "" // a broker knows no device keys
 			f, at := candidates[id], a.Reply.at
 			f.Device, f.Limit, f.Action = s.Device, "client_id", "reported"
 			if len(s.Kicks) >= minKicks {

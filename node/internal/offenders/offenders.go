@@ -29,6 +29,7 @@ type device struct {
 	Key      fsm.DeviceKey `cbor:"1,keyasint,omitempty"`
 	ClientID string        `cbor:"2,keyasint,omitempty"`
 	Cluster  fsm.ClusterID `cbor:"3,keyasint,omitempty"`
+	IDTail   uint64        `cbor:"4,keyasint,omitempty"` // see session.Info
 }
 
 // episode is a time in which one device was above one limit.
@@ -58,15 +59,16 @@ func New(gateways *rpc.Gateways, local *proxy.DeviceGuards, mux rpc.Mux) *Servic
 }
 
 // newDevice mends a client ID that is not UTF-8, which CBOR would refuse.
-func newDevice(key fsm.DeviceKey, clientID string, cluster fsm.ClusterID) device {
-	return device{fsm.DeviceKey(strings.ToValidUTF8(string(key), "\uFFFD")), strings.ToValidUTF8(clientID, "\uFFFD"), cluster}
+func newDevice(key fsm.DeviceKey, clientID string, idTail uint64, cluster fsm.ClusterID) device {
+	return device{fsm.DeviceKey(strings.ToValidUTF8(string(key), "\uFFFD")), strings.ToValidUTF8(clientID, "\uFFFD"), cluster, idTail}
 }
 
 func (s *Service) answerList(context.Context, struct{}) (out listReply, _ error) {
 	for _, o := range s.local.Offenders.List(time.Now()) {
 		out.Episodes = append(out.Episodes, episode{
-			Device: newDevice(o.Key, o.ClientID, o.Cluster), Limit: string(o.Kind), Action: string(o.Action), Count: o.Count,
-			Seconds: o.Seconds, First: o.First.Unix(), Last: o.Last.Unix(), Addresses: []string{o.Remote.Addr().Unmap().String()},
+			Device: newDevice(o.Key, o.ClientID, o.IDTail, o.Cluster), Limit: string(o.Kind), Action: string(o.Action),
+			Count: o.Count, Seconds: o.Seconds, First: o.First.Unix(), Last: o.Last.Unix(),
+			Addresses: []string{o.Remote.Addr().Unmap().String()},
 		})
 	}
 	return out, nil
@@ -106,13 +108,16 @@ func (s *Service) nameCluster(id fsm.ClusterID) string {
 // mergeEpisodes adds up what several gateways have seen of one device, and puts the worst first.
 func mergeEpisodes(all []episode) (merged []episode) {
 	type identity struct {
-		name, limit string
-		cluster     fsm.ClusterID
+		device
+		limit, action string
 	}
 	slices.SortFunc(all, func(a, b episode) int { return cmp.Compare(b.Last, a.Last) })
 	places := map[identity]int{}
 	for _, e := range all {
-		id := identity{cmp.Or(string(e.Device.Key), e.Device.ClientID), e.Limit, e.Device.Cluster}
+		id := identity{e.Device, e.Limit, e.Action}
+		if id.Key != "" {
+			id.ClientID, id.IDTail = "", 0
+		}
 		at, known := places[id]
 		if !known {
 			places[id], merged = len(merged), append(merged, e)

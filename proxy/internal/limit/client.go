@@ -13,6 +13,7 @@ import (
 type Client struct {
 	Key      fsm.DeviceKey
 	ClientID string
+	IDTail   uint64 // see session.Info
 	Username string
 	Cluster  fsm.ClusterID // 0: not known yet
 	Remote   netip.AddrPort
@@ -21,13 +22,14 @@ type Client struct {
 // Login is what the broker may judge a CONNECT by. The package keeps only a hash of it.
 type Login struct {
 	Client
-	RestOfID               []byte // what Client lacks of a long client identifier
 	Password, AuthData     []byte
 	CommonName, ServerName string
 }
 
 func describeSession(s *session.Session) Client {
-	return Client{Key: s.Key, ClientID: s.ClientID(), Username: s.Username(), Cluster: s.Place.Cluster, Remote: s.Remote()}
+	return Client{
+		Key: s.Key, ClientID: s.ClientID(), IDTail: s.IDTail(), Username: s.Username(), Cluster: s.Place.Cluster, Remote: s.Remote(),
+	}
 }
 
 // isNamed reports whether the client can be recognised when it connects again.
@@ -35,11 +37,14 @@ func (c *Client) isNamed() bool { return c.Key != "" || c.ClientID != "" }
 
 // hashDevice includes the address, so that a copy of a device elsewhere does not spend the tokens of the original.
 func (t *buckets) hashDevice(c *Client) uint64 {
-	name := string(c.Key)
-	if name == "" {
-		name = c.ClientID
+	if c.Key == "" {
+		return t.hashClientID(t.hashSource(c.Remote), c)
 	}
-	return hashWith(t, t.hashSource(c.Remote), name)
+	return hashWith(t, t.hashSource(c.Remote), c.Key)
+}
+
+func (t *buckets) hashClientID(id uint64, c *Client) uint64 {
+	return hashWith(t, hashWith(t, id, c.ClientID), c.IDTail)
 }
 
 func (t *buckets) hashSource(remote netip.AddrPort) uint64 {
@@ -50,14 +55,5 @@ func (t *buckets) hashSource(remote netip.AddrPort) uint64 {
 func (t *buckets) hashLogin(l *Login) (credentials, whole uint64) {
 	secrets := [2]uint64{maphash.Bytes(t.seed, l.Password), maphash.Bytes(t.seed, l.AuthData)}
 	credentials = hashWith(t, hashWith(t, t.hashSource(l.Remote), secrets), [3]string{l.Username, l.CommonName, l.ServerName})
-	return credentials, t.addRestOfID(hashWith(t, credentials, [2]string{string(l.Key), l.ClientID}), l)
-}
-
-// addRestOfID tells devices without a key apart whose long client identifiers begin alike. Sessions keep only that
-// beginning, so this works only for connects.
-func (t *buckets) addRestOfID(hash uint64, l *Login) uint64 {
-	if l.Key != "" || len(l.RestOfID) == 0 {
-		return hash
-	}
-	return hashWith(t, hash, maphash.Bytes(t.seed, l.RestOfID))
+	return credentials, t.hashClientID(hashWith(t, credentials, l.Key), &l.Client)
 }

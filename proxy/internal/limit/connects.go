@@ -36,7 +36,7 @@ func (l *Limits) AdmitConnect(now time.Time, login *Login, limits fsm.DeviceLimi
 		longest = min(maxHold, time.Duration(keepAlive)*time.Second/3)
 	}
 	p, window := Permit{}, findWindow(limits)
-	id := l.buckets.addRestOfID(l.hashBucket(&login.Client, KindConnects, limits), login)
+	id := l.hashBucket(&login.Client, KindConnects, limits)
 	if limits.ConnectsPerMinute > 0 {
 		_, whole := l.buckets.hashLogin(login)
 		p.cost, p.rejected = time.Minute/time.Duration(limits.ConnectsPerMinute), hashWith(l.buckets, id, whole)

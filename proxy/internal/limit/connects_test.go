@@ -22,4 +22,11 @@ func TestConnectWaitsLessThanItsKeepAlive(t *testing.T) {
 	if !l.AdmitConnect(now, login, limits, 60).Refused {
 		t.Error("two CONNECTs of one login wait")
 	}
+	counts := map[Action]uint64{}
+	for _, o := range l.offenders.List(now) {
+		counts[o.Action] += o.Count
+	}
+	if counts[ActionRefused] != 2 || counts[ActionSlowed] != 1 {
+		t.Errorf("the offenders count %v", counts)
+	}
 }

@@ -45,7 +45,7 @@ func (k *Kicks) Note(c Client, began, now time.Time) {
 	if c.ClientID == "" || now.Sub(began) > kickMemory {
 		return
 	}
-	id := hashWith(k.once, uint64(c.Cluster), c.ClientID)
+	id := k.once.hashClientID(uint64(c.Cluster), &c)
 	if k.once.addDebt(now, id, kickMemory, kickMemory) == 0 {
 		return
 	}
@@ -85,7 +85,8 @@ func (k *Kicks) ListSuspects(now time.Time, limit int) (list []Suspect) {
 	}
 	k.mu.Unlock()
 	slices.SortFunc(list, func(a, b Suspect) int {
-		return cmp.Or(cmp.Compare(b.weighEvidence(), a.weighEvidence()), cmp.Compare(a.ClientID, b.ClientID))
+		return cmp.Or(cmp.Compare(b.weighEvidence(), a.weighEvidence()), cmp.Compare(a.ClientID, b.ClientID),
+			cmp.Compare(a.IDTail, b.IDTail))
 	})
 	return list[:min(len(list), limit)]
 }

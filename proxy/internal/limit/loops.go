@@ -83,7 +83,7 @@ func (l *Loops) hashScope(s Scope) uint64 {
 
 // Admit reports whether a client may ask the shared rates. If so, pass the ticket to Settle.
 func (l *Loops) Admit(now time.Time, login *Login) (Ticket, bool) {
-	t := Ticket{device: l.buckets.addRestOfID(l.buckets.hashDevice(&login.Client), login), charged: login.isNamed()}
+	t := Ticket{device: l.buckets.hashDevice(&login.Client), charged: login.isNamed()}
 	t.credentials, t.login = l.buckets.hashLogin(login)
 	_, known := l.buckets.findDebt(now, t.login)
 	t.first = !known

@@ -39,7 +39,7 @@ const (
 	logPause = 100 * time.Millisecond
 )
 
-// Offender is one episode of a device above one limit. Client and Action are the latest ones.
+// Offender is one episode of a device above one limit, with one action. Client is the latest one.
 type Offender struct {
 	Client
 	Kind        Kind
@@ -52,6 +52,7 @@ type Offender struct {
 type offenderID struct {
 	Client // only its name and cluster
 	kind   Kind
+	action Action
 }
 
 // Offenders is a bounded list of the devices that were above a limit lately. Any goroutine may use it.
@@ -84,9 +85,9 @@ func NewOffenders() *Offenders {
 
 func (o *Offenders) noteExcess(now time.Time, c Client, kind Kind, action Action, count uint64) {
 	o.Excess.WithLabelValues(string(kind), string(action)).Add(float64(count))
-	id := offenderID{Client{Key: c.Key, Cluster: c.Cluster}, kind}
+	id := offenderID{Client{Key: c.Key, Cluster: c.Cluster}, kind, action}
 	if c.Key == "" {
-		id.ClientID = c.ClientID
+		id.ClientID, id.IDTail = c.ClientID, c.IDTail
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -104,7 +105,7 @@ func (o *Offenders) noteExcess(now time.Time, c Client, kind Kind, action Action
 	if now.Unix() > e.Last.Unix() {
 		e.Seconds, e.Last = e.Seconds+1, now
 	}
-	e.Client, e.Action, e.Count = c, action, e.Count+count
+	e.Client, e.Count = c, e.Count+count
 }
 
 // makeRoom removes the entry of the least worth among a few, if the map is full. Event loops cannot wait for a search.
