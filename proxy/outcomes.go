@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"cmp"
 	"context"
 	"net/netip"
 	"time"
@@ -43,15 +42,20 @@ func (g *Gateway) probeForStandby(ctx context.Context, c *fsm.Cluster, n fsm.Nod
 }
 
 // identifyDevice returns a hash that is the same on all gateways. A device without a name has only its address.
-func identifyDevice(key fsm.DeviceKey, clientID string, from netip.AddrPort) uint64 {
-	if name := cmp.Or(string(key), clientID); name != "" {
-		return xxhash.Sum64String(name)
+func identifyDevice(key fsm.DeviceKey, clientID string, idTail uint64, from netip.AddrPort) uint64 {
+	switch {
+	case key != "":
+		return xxhash.Sum64String(string(key))
+	case clientID != "":
+		return xxhash.Sum64String(clientID) ^ idTail
 	}
 	address := from.Addr().As16()
 	return xxhash.Sum64(address[:])
 }
 
-func (p *pendingConn) identifyDevice() uint64 { return identifyDevice(p.key, p.clientID, p.remote) }
+func (p *pendingConn) identifyDevice() uint64 {
+	return identifyDevice(p.key, p.clientID, p.idTail, p.remote)
+}
 
 // identifySender knows a new device by its address, because it may invent a client identifier for each attempt. In a
 // cluster without records, every device would look new.
@@ -59,7 +63,7 @@ func (p *pendingConn) identifySender() uint64 {
 	if c := p.decision.Cluster; p.known || c != nil && c.Spec.NotSticky {
 		return p.identifyDevice()
 	}
-	return identifyDevice("", "", p.remote)
+	return identifyDevice("", "", 0, p.remote)
 }
 
 // reportRefusal tells the monitor of a device that its cluster did not serve. Blocks, rules and limits do not count.
@@ -79,6 +83,6 @@ func (p *pendingConn) reportRefusal(res result) {
 // reportEnd tells the monitor of a session whose end nobody asked for.
 func (g *Gateway) reportEnd(s *session.Session, st relay.Stats, ending *session.Ending) {
 	if ending == nil && st.Cause != relay.CauseShutdown && !s.SentDisconnect() {
-		g.monitor.NoteLost(s.Place.Cluster, identifyDevice(s.Key, s.ClientID(), s.Remote()))
+		g.monitor.NoteLost(s.Place.Cluster, identifyDevice(s.Key, s.ClientID(), s.IDTail(), s.Remote()))
 	}
 }

@@ -24,12 +24,21 @@ type returns struct {
 	bind func(*session.Session)
 
 	mu   sync.Mutex          // guards sent
-	sent map[uint64]sentHome // by hash of nameDevice
+	sent map[uint64]sentHome // by hashDevice
 }
 
+// sentHome is a series of returns. Devices that share a key share it too, because their client identifiers may be random.
 type sentHome struct {
-	at    int64 // Unix time in nanoseconds
-	times uint8 // in a row; all but the last one failed
+	first, last int64 // Unix time in nanoseconds
+	times       uint8 // in a row; all but the last one failed
+}
+
+// countFailures returns 0 for a session from before the series, which cannot be the result of a return.
+func (h sentHome) countFailures(s *session.Session) uint8 {
+	if since := s.Since().UnixNano(); since >= h.first && since-h.last < int64(minBackoff) {
+		return h.times
+	}
+	return 0
 }
 
 func (r *returns) checkAway(c *candidate) (decision, bool) {
@@ -53,6 +62,13 @@ func (r *returns) checkAway(c *candidate) (decision, bool) {
 
 // nameDevice returns the key of a device, or its client identifier if it has no key. Without either, no session waits for it.
 func nameDevice(s *session.Session) fsm.DeviceKey { return cmp.Or(s.Key, fsm.DeviceKey(s.ClientID())) }
+
+func hashDevice(s *session.Session) uint64 {
+	if s.Key != "" {
+		return session.KeyHash(s.Key)
+	}
+	return session.KeyHash(nameDevice(s)) ^ s.IDTail()
+}
 
 // findHome returns the node that a device belongs on, nil if its session may stay.
 func (r *returns) findHome(c *candidate) *fsm.Node {
@@ -78,23 +94,24 @@ func (r *returns) findHome(c *candidate) *fsm.Node {
 func (r *returns) countFailures(s *session.Session) uint8 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if last := r.sent[session.KeyHash(nameDevice(s))]; s.Since().UnixNano()-last.at < int64(minBackoff) {
-		return last.times
-	}
-	return 0
+	return r.sent[hashDevice(s)].countFailures(s)
 }
 
 func (r *returns) rememberReturn(c *candidate) {
-	r.storeReturns(nameDevice(c.Session), c.now, r.countFailures(c.Session)+1)
+	r.storeReturns(c.Session, c.now, r.countFailures(c.Session)+1)
 }
 
-func (r *returns) storeReturns(key fsm.DeviceKey, at time.Time, times uint8) {
+func (r *returns) storeReturns(s *session.Session, at time.Time, times uint8) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.sent) >= maxSentHome {
 		clear(r.sent)
 	}
-	r.sent[session.KeyHash(key)] = sentHome{at.UnixNano(), min(times, 16)}
+	device, next := hashDevice(s), sentHome{at.UnixNano(), at.UnixNano(), min(times, 16)}
+	if old, known := r.sent[device]; known && s.Since().UnixNano()-old.last < int64(minBackoff) {
+		next = sentHome{min(old.first, next.first), max(old.last, next.last), max(old.times, next.times)}
+	}
+	r.sent[device] = next
 }
 
 // FailedReturns returns the argument of Inherited for a session that goes to the next process.
@@ -103,7 +120,7 @@ func (s *Scheduler) FailedReturns(one *session.Session) uint8 { return s.home.co
 // Inherited is Added for a session of the previous process. The device keeps its backoff.
 func (s *Scheduler) Inherited(one *session.Session, failedReturns uint8) {
 	if failedReturns > 0 {
-		s.home.storeReturns(nameDevice(one), one.Since(), failedReturns)
+		s.home.storeReturns(one, one.Since(), failedReturns)
 	}
 	s.Added(one)
 }

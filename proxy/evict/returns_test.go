@@ -3,6 +3,7 @@ package evict
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -94,6 +95,34 @@ func TestDevicesReturnHome(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The return of one device says nothing about others with its key, or with the beginning of its long identifier.
+func TestLookalikesReturnAtTheFullRate(t *testing.T) {
+	for _, key := range []fsm.DeviceKey{"shared", ""} {
+		synctest.Test(t, func(t *testing.T) {
+			h, stop := newHomecoming(t)
+			defer stop()
+			h.EditSpec(func(s *fsm.ClusterSpec) { s.ReturnsPerSecond = 5 })
+			h.Assign("shared", "west")
+			h.Bind("shared", "west", "w1")
+			connect := func(tail uint64) {
+				h.adopt(session.Info{
+					Key: key, ClientID: strings.Repeat("p", session.MaxClientID), IDTail: tail, Version: 5, Index: h.Index(),
+					Away: session.Fallback, Home: h.FindNode("west", "w1").ID, Since: time.Now(),
+					Place: session.Place{Cluster: h.Topology().Cluster("west").ID, Node: h.FindNode("west", "w2").ID},
+				})
+			}
+			for i := range uint64(20) {
+				connect(i + 1)
+			}
+			h.up.Store(true)
+			h.after(health.SteadyTime+10*time.Second, "", 20)
+			connect(1) // its return has failed
+			h.after(minBackoff, "", 20)
+			h.after(2*minBackoff, "", 21)
+		})
+	}
 }
 
 // TestDevicesReturnFromTheStandby: once their cluster works again, devices leave the standby at the return rate. One that was assigned to the standby stays.
