@@ -77,12 +77,13 @@ const deviceOffendersHelp = `List the devices that were above a limit in the las
 
   messages, bytes  A connection sends too much. While it is slowed, the broker gets one whole packet of any size,
                    and the device a PINGRESP, in each third of its keep alive and at least every 15 s.
-  connects         A key connects too often from one address. Wrong passwords, broker outages and connections that
-                   Turnout closed do not count.
+  connects         A key connects too often from one address. Broker outages and connections that Turnout closed
+                   do not count. A wrong password has a count of its own.
   loop             A client reconnects in a loop. For a minute after a shared connection rate has refused anybody,
                    each client gets five connects, and then one every 10 s. A client is a client identifier with its
                    credentials and address, so a loop with a wrong password does not lock out the real device.
   client_id        Two devices fight over one identifier. About ten takeovers in five minutes raise an alarm.
+                   COUNT and FOR cover only the latest takeovers.
 
 The first rule that matches a device overrides its cluster's limits field by field, and --device-limit-mode off
 exempts it. A cluster's limits follow its devices to a standby. Applications have no such limits.
