@@ -186,16 +186,15 @@ func TestSharedTopicWithADeadMember(t *testing.T) {
 	w.awaitPayload(lamp, "groups/scene", "")
 }
 
-// Mosquitto publishes the wills when it stops, and delivers them after its restart.
-func TestSharedValueSurvivesTheWillOfAStoppedBroker(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t)
+// addPersistentNorth adds a cluster whose broker keeps its sessions. start restarts it after a stop.
+func (w *world) addPersistentNorth() (home *broker, start func()) {
+	t := w.t
 	ports, err := harness.FreePorts(1)
 	if err != nil {
 		t.Fatal(err)
 	}
 	dir, home := t.TempDir(), &broker{}
-	start := func() {
+	start = func() {
 		home.server, err = harness.MosquittoWith(w.ctx, harness.MosquittoWithOptions{
 			Dir: dir, Listeners: []harness.MosquittoListener{{Port: ports[0]}},
 			Settings: []string{"persistence true", "persistence_location " + dir + "/"},
@@ -207,6 +206,54 @@ func TestSharedValueSurvivesTheWillOfAStoppedBroker(t *testing.T) {
 	start()
 	t.Cleanup(func() { _ = home.server.Kill9() })
 	w.addBroker("north", home.server.Address())
+	return home, start
+}
+
+// The lamp has a queue at two brokers, and the older one has a gap.
+func TestCarriedDeviceGetsWhatItsOldBrokerMissed(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	home, start := w.addPersistentNorth()
+	for _, cluster := range []string{"north", "east"} {
+		w.turnout("cluster", "set", cluster, "--carry-sessions", "--wait", "all")
+	}
+	w.share("groups/#")
+	const topic = "groups/all"
+	options := harness.DeviceOptions{Address: loopback(w.gateways[0].mqtt), ClientID: "lamp", Subscribe: []string{topic}}
+	visit := func(cluster string) {
+		w.assign("lamp", cluster)
+		w.connectPaho(options).Kill()
+	}
+	sender := w.connectAt(w.brokers["west"][0], "switch", "groups/ready")
+	sendHome := func(payload string) {
+		witness := w.connectAt(home, payload, topic)
+		w.publish(witness, "groups/ready", payload, false)
+		w.awaitPayload(sender, "groups/ready", payload)
+		w.publish(sender, topic, payload, false)
+		w.awaitPayload(witness, topic, payload)
+	}
+	visit("north")
+	sendHome("before")
+	_ = home.server.Stop(w.ctx)
+	visit("east")
+	w.publish(sender, topic, "missed", false)
+	w.awaitAlarm("shared_topic_loss", "north/north-1 missed a message")
+	start()
+	sendHome("after")
+
+	lamp := w.connectPaho(options)
+	w.eventually("all messages, with the newest one last", func() (bool, string) {
+		got := listOnTopic(lamp, topic)
+		return slices.Contains(got, "missed") && got[0] == "before" && got[len(got)-1] == "after", fmt.Sprint(got)
+	})
+	w.awaitAlarm("shared_topic_order", `"lamp"`)
+}
+
+// Mosquitto publishes the wills when it stops, and delivers them after its restart.
+func TestSharedValueSurvivesTheWillOfAStoppedBroker(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	home, start := w.addPersistentNorth()
 	w.share("groups/#")
 	const topic = "groups/state"
 	panel := w.connectAt(w.brokers["east"][0], "panel", "groups/#")
