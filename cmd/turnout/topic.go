@@ -44,6 +44,9 @@ burst, and watches an empty listing for two minutes. Retained values can still d
   - A deletion that no gateway saw does not cross. The value can come back, as when you share the topic again.
   - Values on the topics of known devices are not filled in; they follow with --carry-sessions. The publisher's broker
     keeps its value even after a newer one from elsewhere, and a device that moves there without carrying finds it.
+    A deletion goes to the device's broker, and then to all others except those where its session waits for a carry.
+  - If a carry copies a value whose successor had not reached the old broker, the gateway sends the successor again.
+    One of over 512 bytes or with an expiry is lost if it was published at the new broker and the old one missed it.
 
 If a broker refuses a retained value or a deletion, the gateway sends the present one again, to that broker only. It
 does the same for values of known devices that a broker has missed in an outage. The pause grows from two seconds to a

@@ -22,12 +22,11 @@ func (sh *Share) aimAtDevice(key fsm.DeviceKey, m *message, places []fsm.Leg) (l
 		if former, needed := sh.findFormerPlace(t, key, c); needed {
 			l := sh.findLeg(former)
 			if sh.isTooLate(l, m) {
-				// The origin has kept a retained message, or a newer value. A device that arrived before this gateway took
-				// the topic must not get every message twice.
+				// A device that arrived before this gateway took the topic must not get every message twice.
 				sawArrival := m.target != nil || c.number <= sh.arrived[key].number
-				repeats = sawArrival && !m.Retain && len(older) == 0
-				if repeats {
+				if sawArrival && len(older) == 0 {
 					sh.noteLateCopy(l, m)
+					repeats = !m.Retain || sh.written[string(m.Topic)].number == c.number // or it would replace a newer value
 				}
 			} else if !slices.Contains(places, former) {
 				places = append(slices.Clip(places), former)
@@ -42,18 +41,33 @@ func (sh *Share) aimAtDevice(key fsm.DeviceKey, m *message, places []fsm.Leg) (l
 		}
 	}
 	if repeats {
+		if m.Retain {
+			c.rivalled = time.Now() // a newer value that is just on its way must follow the repeat
+		}
 		cutMark(&m.Publish)
 		c.mark.repeatAt(c.origin.place).addTo(&m.Publish)
 	}
 	m.target = nil
 	for _, place := range places {
-		if l := sh.findLeg(place); l != nil && c.isFor(l) && (l != c.origin || repeats || c.hasRival()) && !joinsAny(t, older, place) {
+		if l := sh.findLeg(place); l != nil && c.isFor(l) && (l != c.origin || repeats || c.hasRival() || l == c.retryFor) && !joinsAny(t, older, place) {
 			if legs = append(legs, l); m.target == nil || l.link == nil {
 				m.target = l
 			}
 		}
 	}
 	return legs
+}
+
+// avoidOvertaking leaves those members to the next attempt whose own lanes still have an earlier message on the topic.
+func (sh *Share) avoidOvertaking(m *message, legs []*leg) []*leg {
+	return slices.DeleteFunc(legs, func(l *leg) bool {
+		to := sh.members[l]
+		waits := to != nil && l.link != nil && to.ahead[string(m.Topic)] != nil
+		if waits {
+			m.target, m.failure = l, makeUnavailable(l.name+" has not taken an earlier message")
+		}
+		return waits
+	})
 }
 
 // isTooLate reports whether a copy must stop waiting for a device's former broker, which may be nil.
@@ -69,14 +83,19 @@ func (sh *Share) noteLateCopy(l *leg, m *message) {
 
 // isFetchedBefore reports whether a device has left sessions at two members, in this order, and both still wait.
 func (sh *Share) isFetchedBefore(t *fsm.Topology, key fsm.DeviceKey, first, second *leg) bool {
-	var waiting []fsm.Leg
+	waiting := sh.listWaitingSessions(t, key)
+	i := slices.Index(waiting, first.place)
+	return i >= 0 && slices.Contains(waiting[i+1:], second.place)
+}
+
+// listWaitingSessions returns the places of the sessions that a device has yet to fetch, oldest first.
+func (sh *Share) listWaitingSessions(t *fsm.Topology, key fsm.DeviceKey) (waiting []fsm.Leg) {
 	for _, left := range sh.srv.opts.Tables.StoredSession(key, fsm.Tenant{}).Left {
 		if c := t.ClusterByID(left.Cluster); c != nil && left.Outcome.Waiting() {
 			waiting = append(waiting, c.LegOf(left.Node))
 		}
 	}
-	i := slices.Index(waiting, first.place)
-	return i >= 0 && slices.Contains(waiting[i+1:], second.place)
+	return waiting
 }
 
 // findFormerPlace returns the member with the session that a device has left last, if that needs a copy of a message.
@@ -103,10 +122,4 @@ func (sh *Share) findFormerPlace(t *fsm.Topology, key fsm.DeviceKey, c *crossing
 		return place, true
 	}
 	return fsm.Leg{}, false
-}
-
-// isCarried reports whether a message is a device's value that a carry has brought to its new broker. It must not go back to
-// the old one, which may have a newer value by now.
-func (sh *Share) isCarried(c *crossing) bool {
-	return c.Retain && c.CutRetainedMark() && sh.isOfKnownDevice(string(c.Topic))
 }

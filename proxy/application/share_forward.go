@@ -29,6 +29,8 @@ type crossing struct {
 	cost           int
 	copies         []*message
 	open           int  // unfinished copies
+	toDevice       bool // it goes through the lane of a device
+	protected      bool // only that lane uses it; see Share.protectAtOrigin
 	parked         bool // it has no copies yet; see loopWatch
 	released       bool // the origin has its acknowledgement
 }
@@ -52,7 +54,12 @@ func (sh *Share) forwardNext(l *leg) bool {
 	c := &crossing{Publish: d.Publish, origin: l, receipt: receipt{d.link, d.ID, d.QoS}, cost: d.cost}
 	earlier, marked := cutMark(&c.Publish)
 	expired := !d.arrived.IsZero() && c.ReduceExpiry(time.Since(d.arrived))
-	if expired || sh.stopReason != "" || isGatewayTopic(c.Topic) || marked && sh.hasCrossed(c, earlier) || sh.isCarried(c) {
+	stays := expired || sh.stopReason != "" || isGatewayTopic(c.Topic) || marked && sh.hasCrossed(c, earlier)
+	if sh.isCarried(c) {
+		stays = true
+		sh.restoreOverwritten(c)
+	}
+	if stays {
 		c.receipt.send()
 		return true
 	}
@@ -102,9 +109,10 @@ func (sh *Share) addCrossing(c *crossing) {
 
 func (sh *Share) dispatch(c *crossing) {
 	if key := sh.srv.opts.Router.DeviceKey(string(c.Topic)); key != "" {
+		c.toDevice = true
 		sh.addCopy(c, key, nil, c.mark)
 	} else {
-		sh.spread(c)
+		sh.spread(c, nil, nil)
 	}
 }
 
@@ -122,20 +130,20 @@ func joinsAny(t *fsm.Topology, shares []*fsm.SharedTopic, place fsm.Leg) bool {
 	return slices.ContainsFunc(shares, func(s *fsm.SharedTopic) bool { return t.Joins(s, place) })
 }
 
-// spread gives each other member a copy.
-func (sh *Share) spread(c *crossing) {
+// spread gives each other member a copy, except those that have taken one and those to skip.
+func (sh *Share) spread(c *crossing, taken, skip []*leg) {
 	t := sh.srv.opts.Tables.Topology()
 	older, next := sh.listOlderShares(t, c), mark{c.mark.sent, append(make([]fsm.Leg, 0, 8), c.mark.earlier...)}
 	c.copies = slices.Grow(c.copies, max(0, len(sh.legs)-1))
 	for _, l := range sh.legs {
-		if l != c.origin && joinsAny(t, older, l.place) {
+		if l != c.origin && (joinsAny(t, older, l.place) || slices.Contains(taken, l)) {
 			next.earlier = append(next.earlier, l.place)
 		}
 	}
 	for _, l := range sh.legs {
 		to := sh.members[l]
 		switch {
-		case !c.isFor(l):
+		case !c.isFor(l), slices.Contains(taken, l), slices.Contains(skip, l):
 		case l == c.origin:
 			// The value of another writer is about to replace this one at its own broker. So it goes there again, and
 			// all members end with the same value.
@@ -172,6 +180,9 @@ func (sh *Share) addCopy(c *crossing, lane fsm.DeviceKey, target *leg, with mark
 	if m.fixed && m.Retain {
 		sh.members[target].values[string(m.Topic)] = m
 	}
+	if m.fixed && c.toDevice {
+		sh.members[target].ahead[string(m.Topic)] = m
+	}
 	sh.enterLane(lane, m)
 }
 
@@ -179,7 +190,7 @@ func (sh *Share) addCopy(c *crossing, lane fsm.DeviceKey, target *leg, with mark
 func (sh *Share) sendCopies(key fsm.DeviceKey, messages []*message) {
 	first := messages[0]
 	var places []fsm.Leg
-	if !first.fixed && !isDeletion(first) { // any member may have a value to delete
+	if !first.fixed {
 		// Without a place, all members get the message. At a session that the device has left, it would overtake others.
 		limit := sh.srv.timers.ask
 		if sh.srv.opts.Tables.StoredSession(key, fsm.Tenant{}).At.Cluster != 0 {
@@ -212,6 +223,9 @@ func (sh *Share) sendCopies(key fsm.DeviceKey, messages []*message) {
 		if _, expired := m.age(); expired {
 			continue
 		}
+		if !m.fixed {
+			legs = sh.avoidOvertaking(m, legs)
+		}
 		if m.target != nil && sh.members[m.target] != nil && sh.isHopeless(m.target) {
 			m.deadline = time.Time{}
 		}
@@ -223,15 +237,16 @@ func (sh *Share) sendCopies(key fsm.DeviceKey, messages []*message) {
 	b.await()
 	if !first.fixed {
 		sh.noteRetained(key, messages)
+		sh.protectAtOrigin(key, messages)
 	}
 }
 
 // spreadInOrder sends messages to all members, because their topic is that of a group or their device may be anywhere.
-// It waits for the members that answer, so that the lane's next message cannot overtake them.
+// It waits for the members that answer. For the others, see avoidOvertaking.
 func (sh *Share) spreadInOrder(messages []*message) {
 	for _, m := range messages {
 		m.failure, m.target, m.replaced = outcome{}, nil, true
-		sh.spread(m.crossing)
+		sh.spread(m.crossing, nil, nil)
 	}
 	last := messages[len(messages)-1].crossing
 	sh.waitUntil(sh.legsCtx, sh.srv.timers.hold, func() bool { return sh.waitsOnlyForLate(last) })
@@ -240,6 +255,7 @@ func (sh *Share) spreadInOrder(messages []*message) {
 // finishCopy counts a copy that gets no other attempt.
 func (sh *Share) finishCopy(m *message) {
 	c := m.crossing
+	sh.deleteElsewhere(m)
 	for _, l := range m.takenBy {
 		if to := sh.members[l]; to != nil {
 			if to.sent++; m.Retain && !to.storeRate.Allow() {
@@ -255,6 +271,9 @@ func (sh *Share) finishCopy(m *message) {
 	}
 	if to := sh.members[m.target]; to != nil && m.Retain && to.values[string(m.Topic)] == m {
 		delete(to.values, string(m.Topic))
+	}
+	if to := sh.members[m.target]; to != nil && to.ahead[string(m.Topic)] == m {
+		delete(to.ahead, string(m.Topic))
 	}
 	if to := sh.members[m.target]; to != nil && m.failure.reason == reasonBroker {
 		to.refusal = lastRefusal{string(m.Topic), time.Now()}
@@ -319,6 +338,7 @@ func (sh *Share) noteMiss(l *leg, c *crossing, why outcome) {
 		to.noteMissedValue(string(p.Topic))
 		if sh.isOfKnownDevice(string(p.Topic)) { // a fill leaves these out
 			sh.noteRefusedCopy(l, &message{Publish: *p, crossing: c, arrived: c.mark.sent})
+			sh.noteMissedWrite(c)
 		}
 	}
 }

@@ -38,6 +38,7 @@ type member struct {
 	late           bool // it has not answered for a while
 	received, sent uint64
 	values         map[string]*message // the latest unfinished retained copy for it, by topic
+	ahead          map[string]*message // the latest unfinished copy in its lane, by the topic of a device
 	missedTopics   map[string]bool     // why it is Outdated; nil if that is not known
 	setbacks       int                 // counts the events after which it must be filled again
 	undecided      map[string]bool     // retained topics on which it differs from the others
@@ -86,7 +87,7 @@ func (sh *Share) addMember(l *leg) {
 	m := &member{
 		ShareMember: state, joined: joined, fresh: !joined, founder: len(stored.Members) == 0,
 		lane: fsm.DeviceKey(fmt.Sprint("\x00share", l.place)), values: map[string]*message{}, moved: time.Now(),
-		storeRate: rate.NewLimiter(fillRate*9/8, fillRate),
+		storeRate: rate.NewLimiter(fillRate*9/8, fillRate), ahead: map[string]*message{},
 	}
 	if m.Held > 0 {
 		sh.noteLoss(m, fmt.Sprintf("may have missed messages: the previous gateway held about %d for it", m.Held))

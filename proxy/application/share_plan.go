@@ -30,8 +30,9 @@ type lastWrite struct {
 	sum     uint32 // of the payload
 	former  uint32 // sum of the message before it; 0 if there was none
 	deletes bool
+	missed  bool // by a member, and it is on the topic of a device
 	queued  bool // it had QoS 1, so a broker would queue the writer's next one for the gateway
-	// repeat is the message without its retain flag, or nil. See [Share.demoteStaleValue].
+	// repeat is the message without its retain flag, or nil. See [Share.keepValue].
 	repeat *packet.Publish
 }
 

@@ -64,17 +64,21 @@ func (v refusedValue) matches(stored storedValue) bool {
 
 func (r *refusedValues) isEmpty() bool { return len(r.topics) == 0 }
 
-// add keeps the former value of a topic that it knows already.
 func (r *refusedValues) add(m *message, former uint32) {
+	r.put(string(m.Topic), refusedValue{m.crossing.origin, m.arrived, crc32.ChecksumIEEE(m.Payload), former, len(m.Payload) == 0})
+}
+
+// put keeps the former value of a topic that it knows already.
+func (r *refusedValues) put(topic string, v refusedValue) {
 	if r.isEmpty() {
 		r.topics, r.pause, r.retryAt = map[string]refusedValue{}, minRefusalPause, time.Now().Add(minRefusalPause)
 	}
-	earlier, known := r.topics[string(m.Topic)]
+	earlier, known := r.topics[topic]
 	if known {
-		former = earlier.former
+		v.former = earlier.former
 	}
 	if known || len(r.topics) < maxMissedTopics {
-		r.topics[string(m.Topic)] = refusedValue{m.crossing.origin, m.arrived, crc32.ChecksumIEEE(m.Payload), former, len(m.Payload) == 0}
+		r.topics[topic] = v
 	}
 }
 
@@ -160,12 +164,16 @@ func (sh *Share) fetchRefused(
 		return nil, refused
 	}
 	for topic, v := range refused {
-		switch {
+		switch last := sh.written[topic]; {
 		case v.matches(own[topic]), sh.touched[topic]:
 		case v.mayBeOlderThan(own[topic]):
 			sh.members[l].noteUndecided(topic)
 		case v.deletes: // no listing proves a deletion, because access rules can hide the value too
 			found = append(found, packet.Publish{Topic: []byte(topic), Retain: true})
+		case v.origin == l && last.repeat != nil && last.sum == v.sum: // a carry has overwritten the only stored one
+			kept := *last.repeat
+			kept.Retain = true
+			found = append(found, kept)
 		default:
 			missing[topic] = v
 			written[v.origin]++

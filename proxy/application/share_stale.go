@@ -66,15 +66,23 @@ func (sh *Share) reportRivalValue(c *crossing, last lastWrite) {
 // value in turn. That has a time limit, or a fast writer would be repeated for ever.
 func (sh *Share) findRival(c *crossing) time.Time {
 	last := sh.written[string(c.Topic)]
-	if sh.crossings.len() == 0 || last.number < (*sh.crossings.first()).number {
-		return time.Time{}
-	}
-	switch earlier := sh.crossings.items[sh.crossings.head+int(last.number-(*sh.crossings.first()).number)]; {
-	case earlier.isFinished(), sh.srv.opts.Router.DeviceKey(string(c.Topic)) == "":
+	switch earlier := sh.findUnfinished(last.number); {
+	case earlier == nil, sh.srv.opts.Router.DeviceKey(string(c.Topic)) == "":
 	case earlier.origin != c.origin && last.sum != crc32.ChecksumIEEE(c.Payload):
 		return c.mark.sent
 	case time.Since(earlier.rivalled) < sh.srv.timers.hold:
 		return earlier.rivalled
 	}
 	return time.Time{}
+}
+
+// findUnfinished returns the crossing with a number, or nil if it has ended.
+func (sh *Share) findUnfinished(number uint64) *crossing {
+	if sh.crossings.len() == 0 || number < (*sh.crossings.first()).number {
+		return nil
+	}
+	if c := sh.crossings.items[sh.crossings.head+int(number-(*sh.crossings.first()).number)]; !c.isFinished() {
+		return c
+	}
+	return nil
 }

@@ -1,0 +1,123 @@
+package application
+
+import (
+	"testing"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/application/packet"
+)
+
+func makeNote(id uint16, key, payload string) *packet.Publish {
+	return &packet.Publish{Topic: []byte("devices/" + key + "/note"), Payload: []byte(payload), Retain: true, QoS: 1, ID: id}
+}
+
+// makeCarriedNote returns a value that has once crossed from east, as a carry writes it.
+func makeCarriedNote(sh *Share) *packet.Publish {
+	p := &packet.Publish{Topic: []byte("devices/w/note"), Payload: []byte("old"), Retain: true}
+	mark{time.Now(), []fsm.Leg{findMember(sh, "east").Leg}}.addTo(p)
+	p.MarkRetained()
+	return p
+}
+
+// A deletion goes to all members, and so does a value for a device without a place.
+func TestValueForOneMemberWaitsForAnEarlierOneForAll(t *testing.T) {
+	for key, first := range map[string]string{"w": "", "newcomer": "old"} {
+		runShare(t, "devices/+/note", func(t *testing.T, w *world, _ *Share, north *broker) {
+			origin := w.east.link()
+			north.behave(behaviour{down: true})
+			w.west.behave(behaviour{down: true})
+			pass(time.Millisecond)
+			origin.send(makeNote(1, key, first))
+			pass(2 * time.Second)
+			w.Assign("newcomer", "west")
+			origin.send(makeNote(2, key, "new"))
+			pass(time.Second)
+			w.west.behave(behaviour{})
+			pass(3 * time.Second)
+			west := w.west.listLinks()[1]
+			id := west.expectMessage(first).ID
+			west.expectSilence()
+			west.acknowledge(id)
+			pass(time.Second)
+			west.expectMessage("new")
+		})
+	}
+}
+
+// An earlier deletion at the new broker would come before the carry copies the value there.
+func TestDeletionFollowsItsDevice(t *testing.T) {
+	for _, carries := range []bool{true, false} {
+		runShare(t, "devices/+/note", func(t *testing.T, w *world, _ *Share, north *broker) {
+			east := w.east.link()
+			w.west.behave(behaviour{down: true})
+			pass(time.Millisecond)
+			north.link().send(makeNote(1, "w", ""))
+			pass(2 * time.Second)
+			east.expectSilence()
+			if w.Assign("w", "east"); carries {
+				w.carryToEast("w")
+			}
+			pass(time.Second)
+			east.acknowledge(east.expectMessage("").ID)
+			w.west.behave(behaviour{})
+			pass(3 * time.Second)
+			if west := w.west.listLinks()[1]; carries {
+				west.expectSilence() // the device would get it from its old queue, after any newer value
+			} else {
+				wantEqual(t, "west deletes its value too", west.expectMessage("").Retain, true)
+			}
+			east.expectSilence()
+		})
+	}
+}
+
+func TestValueThatACarryOverwritesComesAgain(t *testing.T) {
+	for _, latest := range []string{"new", ""} {
+		runShare(t, "devices/+/note", func(t *testing.T, w *world, sh *Share, _ *broker) {
+			east := w.east.link()
+			w.west.behave(behaviour{down: true})
+			pass(time.Millisecond)
+			east.send(makeNote(1, "w", latest))
+			pass(time.Second)
+			east.send(makeCarriedNote(sh))
+			w.carryToEast("w")
+			pass(time.Second)
+			wantEqual(t, "retain flag", east.expectMessage(latest).Retain, true)
+		})
+	}
+}
+
+func TestMissedValueReplacesACarriedOne(t *testing.T) {
+	const topic = "devices/w/note"
+	for _, c := range []struct{ origin, latest string }{{"east", "new"}, {"east", ""}, {"north", "new"}, {"north", ""}} {
+		runRefusals(t, func(t *testing.T, w *refusalWorld) {
+			w.west.allow()
+			w.west.broker.behave(behaviour{down: true})
+			pass(time.Second)
+			map[string]*valueStore{"east": w.east, "north": w.north}[c.origin].write(topic, c.latest, 1)
+			pass(20 * time.Second)
+			w.carryToEast("w")
+			w.west.broker.behave(behaviour{})
+			carried := makeCarriedNote(w.share)
+			w.east.locked(func() { w.east.values[topic] = *carried })
+			w.east.leg.send(carried)
+			pass(maxRefusalPause)
+			w.east.locked(func() { wantEqual(t, "value from "+c.origin, string(w.east.values[topic].Payload), c.latest) })
+		})
+	}
+}
+
+// The device may have subscribed at east after both values, and its session at west is out of reach.
+func TestOnlyTheLatestValueIsRepeatedAtTheNewBroker(t *testing.T) {
+	runRefusals(t, func(t *testing.T, w *refusalWorld) {
+		w.carryToEast("e")
+		w.west.broker.behave(behaviour{down: true})
+		pass(time.Millisecond)
+		w.east.write("devices/e/note", "old", 1)
+		w.east.write("devices/e/note", "new", 1)
+		pass(time.Minute)
+		w.east.locked(func() { wantEqual(t, "heard", w.east.heard, "new;") })
+		wantText(t, findMember(w.share, "west").Loss, "missed a message")
+	})
+}

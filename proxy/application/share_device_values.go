@@ -1,0 +1,63 @@
+package application
+
+import (
+	"hash/crc32"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+// A carry copies a device's retained values from its old broker. It cannot know of newer ones that a shared topic has yet to
+// bring there, so the Share defends those. Except for protectAtOrigin, this file needs the session's lock.
+
+// isCarried reports whether a message is a device's value that a carry has brought to its new broker. It must not go back to
+// the old one, which may have a newer value by now.
+func (sh *Share) isCarried(c *crossing) bool {
+	return c.Retain && c.CutRetainedMark() && sh.isOfKnownDevice(string(c.Topic))
+}
+
+// restoreOverwritten arranges for a value to replace a carried one, if it had not reached the old broker.
+func (sh *Share) restoreOverwritten(carried *crossing) {
+	last, sum := sh.written[string(carried.Topic)], crc32.ChecksumIEEE(carried.Payload)
+	switch newer := sh.findUnfinished(last.number); {
+	case last.sum == sum:
+	case last.missed:
+		value := refusedValue{origin: last.origin, sent: last.at, sum: last.sum, former: sum, deletes: last.deletes}
+		sh.members[carried.origin].refused.put(string(carried.Topic), value)
+	case newer != nil && newer.origin == carried.origin: // one from another member follows its device anyway
+		newer.rivalled = time.Now()
+	}
+}
+
+func (sh *Share) noteMissedWrite(c *crossing) {
+	if last := sh.written[string(c.Topic)]; last.number == c.number {
+		last.missed = true
+		sh.written[string(c.Topic)] = last
+	}
+}
+
+// protectAtOrigin keeps a late copy from undoing a value that was published at the device's new broker. The copy would take
+// one from before the device's arrival for a leftover.
+func (sh *Share) protectAtOrigin(key fsm.DeviceKey, messages []*message) {
+	opts, m := &sh.srv.opts, messages[len(messages)-1] // they have one topic and one retain flag
+	if opts.NoteRetained == nil || !m.Retain || m.crossing.protected || !opts.Tables.Topology().CarriesSessions() {
+		return
+	}
+	if at := opts.Tables.StoredSession(key, fsm.Tenant{}).At; m.crossing.origin.serves(at) {
+		m.crossing.protected = true
+		opts.NoteRetained(sh.legsCtx, fsm.SessionOwner{Key: key}, at, string(m.Topic), nil) // no payload always counts as a change
+	}
+}
+
+// deleteElsewhere passes a deletion on once its device's lane is done with it, because any member may have a value. It skips
+// the sessions that the device has yet to fetch, which could deliver the deletion after a newer value.
+func (sh *Share) deleteElsewhere(m *message) {
+	if m.fixed || m.replaced || !isDeletion(m) {
+		return
+	}
+	opts, skip := &sh.srv.opts, []*leg{m.target}
+	for _, place := range sh.listWaitingSessions(opts.Tables.Topology(), opts.Router.DeviceKey(string(m.Topic))) {
+		skip = append(skip, sh.findLeg(place))
+	}
+	sh.spread(m.crossing, m.takenBy, skip)
+}
