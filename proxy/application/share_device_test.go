@@ -72,6 +72,21 @@ func TestDeletionFollowsItsDevice(t *testing.T) {
 	}
 }
 
+func TestLateDeletionSparesANewerValueThatACarryBrings(t *testing.T) {
+	runRefusals(t, func(t *testing.T, w *refusalWorld) {
+		w.east.broker.behave(behaviour{down: true})
+		pass(time.Millisecond)
+		w.west.write("devices/w/note", "", 1)
+		w.west.write("devices/w/note", "new", 1)
+		pass(3 * time.Second)
+		w.carryToEast("w")
+		w.east.broker.behave(behaviour{})
+		pass(time.Minute)
+		w.east.locked(func() { wantEqual(t, "heard at east", w.east.heard, "") })
+		w.north.locked(func() { wantEqual(t, "heard at north", w.north.heard, ";") })
+	})
+}
+
 func TestValueThatACarryOverwritesComesAgain(t *testing.T) {
 	for _, latest := range []string{"new", ""} {
 		runShare(t, "devices/+/note", func(t *testing.T, w *world, sh *Share, _ *broker) {

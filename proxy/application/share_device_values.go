@@ -59,5 +59,11 @@ func (sh *Share) deleteElsewhere(m *message) {
 	for _, place := range sh.listWaitingSessions(opts.Tables.Topology(), opts.Router.DeviceKey(string(m.Topic))) {
 		skip = append(skip, sh.findLeg(place))
 	}
+	m.crossing.cleansUp = true
 	sh.spread(m.crossing, m.takenBy, skip)
+}
+
+// isObsolete reports whether a copy of deleteElsewhere could hit a newer value, which a carry may have brought to its member.
+func (sh *Share) isObsolete(m *message) bool {
+	return m.crossing.cleansUp && sh.written[string(m.Topic)].number > m.crossing.number
 }

@@ -31,6 +31,7 @@ type crossing struct {
 	open           int  // unfinished copies
 	toDevice       bool // it goes through the lane of a device
 	protected      bool // only that lane uses it; see Share.protectAtOrigin
+	cleansUp       bool // its remaining copies only delete leftovers; see Share.deleteElsewhere
 	parked         bool // it has no copies yet; see loopWatch
 	released       bool // the origin has its acknowledgement
 }
@@ -220,7 +221,7 @@ func (sh *Share) sendCopies(key fsm.DeviceKey, messages []*message) {
 		if m.failure = (outcome{}); !m.fixed {
 			legs = sh.aimAtDevice(key, m, places)
 		}
-		if _, expired := m.age(); expired {
+		if _, expired := m.age(); expired || sh.isObsolete(m) {
 			continue
 		}
 		if !m.fixed {
