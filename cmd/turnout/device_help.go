@@ -77,8 +77,9 @@ const deviceOffendersHelp = `List the devices that were above a limit in the las
 
   messages, bytes  A connection sends too much. While it is slowed, the broker gets one whole packet of any size,
                    and the device a PINGRESP, in each third of its keep alive and at least every 15 s.
-  connects         A key connects too often from one address. Broker outages and connections that Turnout closed
-                   do not count. A wrong password has a count of its own.
+  connects         A key connects too often from one address. Devices that share both share the limit. Attempts
+                   that no broker answers do not count, and a wrong password has a count of its own. If Turnout
+                   closes a connection, the key gets one connect back, up to its burst.
   loop             A client reconnects in a loop. For a minute after a shared connection rate has refused anybody,
                    each client gets five connects, and then one every 10 s. A client is a client identifier with its
                    credentials and address, so a loop with a wrong password does not lock out the real device.

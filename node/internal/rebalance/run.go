@@ -88,7 +88,7 @@ func (r *run) playRound(ctx context.Context, before *survey) (stopReason string)
 	quotas := before.splitRound(r.size)
 	if len(quotas) == 0 {
 		return fmt.Sprintf("an excess of %d connections remains, because the devices have a keep alive of 0 or above %d s, "+
-			"would reconnect to another broker, or have connected since the start",
+			"have no key, would reconnect to another broker, or have connected since the start",
 			before.countExcess(), before.settings.MaxKeepAlive)
 	}
 	closed, sample := r.closeSessions(ctx, quotas, divideUp(min(r.size, before.countExcess()), sampleSize))
