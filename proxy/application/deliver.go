@@ -21,6 +21,7 @@ type deliveries struct {
 	origins  origins
 	retained tally                  // of marked copies
 	newest   map[uint64]markedValue // by the hash of the topic
+	carried  map[uint64]time.Time   // see leg.followsCarriedValue
 	count    uint64
 	metric   prometheus.Counter
 
@@ -190,7 +191,7 @@ func (l *leg) deliverNext() bool {
 		l.chargeInbox(-l.inbox.pop().cost)
 		return true
 	}
-	if l.revealHidden(&next.Publish); next.link != l.heldBack && l.isSharedCopy(next.Publish) {
+	if l.revealHidden(&next.Publish); next.link != l.heldBack && l.isSharedCopy(&next.Publish) {
 		d := l.inbox.pop()
 		l.chargeInbox(-d.cost)
 		receipt{d.link, d.ID, d.QoS}.send()

@@ -136,3 +136,28 @@ func TestOnlyTheLatestValueIsRepeatedAtTheNewBroker(t *testing.T) {
 		wantText(t, findMember(w.share, "west").Loss, "missed a message")
 	})
 }
+
+func TestApplicationDoesNotEndWithACarriedValue(t *testing.T) {
+	runShare(t, "devices/+/note", func(t *testing.T, w *world, sh *Share, _ *broker) {
+		const topic = "devices/w/note"
+		app := w.listen(topic)
+		pass(5 * time.Second)
+		publishAtWest := func(payload string) *packet.Publish {
+			copied := &packet.Publish{Topic: []byte(topic), Payload: []byte(payload)}
+			w.west.link().send(copied)
+			app.expectMessage(payload)
+			mark{time.Now(), []fsm.Leg{findMember(sh, "west").Leg}}.addTo(copied)
+			return copied
+		}
+		copied, carried := publishAtWest("new"), &packet.Publish{Topic: []byte(topic), Payload: []byte("old")}
+		carried.MarkRetained()
+		w.east.link().send(carried)
+		app.expectMessage("old")
+		w.east.link().send(copied)
+		app.expectMessage("new")
+
+		pass(2 * clockMargin)
+		w.east.link().send(publishAtWest("later"))
+		app.expectSilence()
+	})
+}

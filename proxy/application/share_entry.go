@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/application/packet"
@@ -82,14 +83,36 @@ func (s *session) crossesTo(topic []byte, from []*leg, to *leg) bool {
 }
 
 // isSharedCopy reports whether the application gets a live message on a shared topic from another leg. It leaves stored
-// values to [leg.isCopy], which needs to know of the live ones. The caller holds the session's lock.
-func (l *leg) isSharedCopy(p packet.Publish) bool {
+// values to [leg.isCopy], which needs to know of the live ones. It removes the mark of a copy that must pass.
+// The caller holds the session's lock.
+func (l *leg) isSharedCopy(p *packet.Publish) bool {
 	s := l.session
-	if findShare(s.srv.opts.Tables.Topology(), p.Topic) == nil || l.isStoredShared(&p) {
+	if findShare(s.srv.opts.Tables.Topology(), p.Topic) == nil || l.isStoredShared(p) {
 		return false
 	}
-	m, marked := cutMark(&p)
-	return marked && l.hearsEarlier(p.Topic, m)
+	bare := *p
+	m, marked := cutMark(&bare)
+	if marked && l.followsCarriedValue(p.Topic, m.sent) {
+		*p = bare
+		return false
+	}
+	if marked && l.hearsEarlier(p.Topic, m) {
+		return true
+	}
+	if in := &s.inbound; bare.CutRetainedMark() {
+		if in.carried == nil || len(in.carried) >= maxTallied {
+			in.carried = map[uint64]time.Time{}
+		}
+		in.carried[s.values.hashTopic(p.Topic)^l.encodePlace()] = time.Now()
+	}
+	return false
+}
+
+// followsCarriedValue reports whether the application may have heard a message before an older value, which a carry has
+// copied to this leg. It must then hear the message again, or it would end with that value.
+func (l *leg) followsCarriedValue(topic []byte, sent time.Time) bool {
+	s := l.session
+	return s.inbound.carried != nil && sent.Before(s.inbound.carried[s.values.hashTopic(topic)^l.encodePlace()].Add(clockMargin))
 }
 
 // isStoredShared is isStored for shared topics. A $share group gets no stored values.
