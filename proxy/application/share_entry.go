@@ -94,9 +94,7 @@ func (l *leg) isSharedCopy(p *packet.Publish) bool {
 	m, marked := cutMark(&bare)
 	if marked && l.followsCarriedValue(p.Topic, m.sent) {
 		*p = bare
-		return false
-	}
-	if marked && l.hearsEarlier(p.Topic, m) {
+	} else if marked && l.hearsEarlier(p.Topic, m) {
 		return true
 	}
 	if in := &s.inbound; bare.CutRetainedMark() {
