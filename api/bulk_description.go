@@ -45,5 +45,5 @@ none. Cells merged across rows of devices reject the list. Here and in the conso
 unpacked.
 
 **Limits.** The gateway keeps the list in its data directory meanwhile. A list may take 1 GiB and half of the
-free space, and all imports together 2 GiB. Up to a million keys may be repeated. Memory grows by up to 16 bytes
+free space, and all imports together 2 GiB. Up to a million keys may be repeated. Memory grows by up to 24 bytes
 per device, and by one record per repeated key.`
