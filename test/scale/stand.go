@@ -33,10 +33,11 @@ upgrade: {keep_pid: "false"}
 io_uring: %t
 `
 
-// favourScript runs its arguments with the highest priority, and needs a session of its own. With autogroups, a nice value
+// favourScript runs its arguments with a high priority, and needs a session of its own. With autogroups, a nice value
 // counts only within a session, so any daemon could take half of the CPUs. Unlike nice, renice fails if it lacks the right.
+// The session gets less than the highest priority, which would starve the other gateways until their leader steps down.
 const favourScript = `renice -n -20 -p $$
-[ ! -e /proc/$$/autogroup ] || echo -20 >/proc/$$/autogroup
+[ ! -e /proc/$$/autogroup ] || echo -10 >/proc/$$/autogroup
 exec "$@"`
 
 // stand is the processes of a run. They end with life.
