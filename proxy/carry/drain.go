@@ -11,11 +11,14 @@ func (s *source) takePacket(p piece) {
 		s.takeConnack(p)
 	case s.state == leaving && p.kind == mqtt.PUBLISH:
 		s.proof.echo.noteMissed(p)
+	case s.showsQueue && p.kind == mqtt.PINGRESP:
+		s.showsQueue = false
 	case s.state != draining, s.proof.takePacket(p):
 	case p.kind == mqtt.PUBLISH, p.kind == mqtt.PUBREL, p.kind == 0:
 		s.absent, s.recreated = false, false // whatever its CONNACK said
 		s.proof.noteMessage(p)
 		s.t.noteSharedTopics(p)
+		s.t.layer.noteAligned(&s.feed, p)
 		s.t.layer.add(&s.feed, p)
 	case p.more:
 		s.leave(fsm.CarryInterrupted) // no other packet has a reason to be this long

@@ -88,6 +88,13 @@ func (f *feed) pop() piece {
 	return p
 }
 
+// moveToFront lets a whole packet overtake those before it.
+func (f *feed) moveToFront(i int) {
+	p := f.queue[i]
+	copy(f.queue[1:i+1], f.queue[:i])
+	f.queue[0] = p
+}
+
 func (f *feed) isFull() bool { return f.bytes >= maxQueuedBytes }
 
 // isIdle reports whether the device has received and acknowledged all that the broker has sent.

@@ -11,8 +11,8 @@ import (
 )
 
 // A broker that has missed messages of a shared topic has a gap in its queues. Another broker may have queued those messages
-// for a carried device, which then gets them after later ones. Nothing in a queue shows where its gap is, so the
-// carrier only reports such devices.
+// for a carried device. align.go puts them in their place, but nothing proves that it has found them all. So the carrier
+// reports such devices.
 
 const (
 	// gapAge is how long after a loss a queue counts as having a gap, unless a carry has seen its broker down.
@@ -96,12 +96,22 @@ func (t *transfer) reportGaps() {
 		}
 		if slices.ContainsFunc(t.sources, hasGap) || t.resumed && t.hasGap(topo, shared, t.arrival.At) {
 			t.gaps[shared.ID] = true
+			t.layer.beginAlignment(shared)
 			t.carrier.gaps.add(time.Now(), shared.ID, t.arrival.Owner.Key)
 		}
 	}
 }
 
 func (s *source) hasFailed() bool { return s.retried || !s.outage.IsZero() }
+
+// hasAnyGap is hasGap for all shared topics and all places of the device.
+func (t *transfer) hasAnyGap() bool {
+	topo := t.carrier.tables.Topology()
+	return slices.ContainsFunc(topo.SharedTopics, func(shared *fsm.SharedTopic) bool {
+		return t.hasGap(topo, shared, t.arrival.At) ||
+			slices.ContainsFunc(t.sources, func(s *source) bool { return t.hasGap(topo, shared, s.place) })
+	})
+}
 
 // hasGap reports whether the device's queue at a place may lack messages of a shared topic.
 func (t *transfer) hasGap(topo *fsm.Topology, shared *fsm.SharedTopic, at fsm.Place) bool {

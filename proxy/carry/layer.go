@@ -23,6 +23,7 @@ type layer struct {
 	fromTarget splitter
 	target     feed
 	overlap    overlap
+	alignment  alignment
 	received   int   // messages of the target
 	paused     bool  // the target was not read to the end
 	err        error // why the stream to the device ends
@@ -47,7 +48,7 @@ func newLayer(t *transfer, conn *event.Conn, connack []byte) *layer {
 	}
 	l.target.send = func(b []byte) { l.toTarget = append(l.toTarget, b...) }
 	l.feeds = append(l.feeds, &l.target)
-	l.order = l.feeds
+	l.order, l.predecessor = l.feeds, l.findPredecessor
 	l.skips = func(f *feed, p piece) bool { return l.skipOverlap(f, p) || l.skipOvertaken(f, p) }
 	conn.Wrap(l)
 	return l
@@ -131,6 +132,7 @@ func (l *layer) routeFromTarget(p piece) {
 		delete(l.hidden, p.id)
 		l.inject(mqtt.AppendAck(nil, mqtt.PUBCOMP, p.id))
 	case p.kind == mqtt.PUBLISH, p.kind == mqtt.PUBREL:
+		l.noteAligned(&l.target, p)
 		l.add(&l.target, p)
 	case p.kind == 0, p.more:
 		p.id = 0 // of the device's own messages

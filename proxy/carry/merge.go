@@ -17,6 +17,8 @@ var errCutShort = errors.New("the old broker closed in the middle of a message")
 type merger struct {
 	feeds []*feed // oldest session first, the target last
 	order []*feed // those that may deliver now, in their order; usually all
+	// predecessor, if set, returns the feed that delivers in place of one whose turn it is, or nil to wait.
+	predecessor func(*feed) *feed
 	// skips, if set, sees each packet that is about to go to the device, and reports whether it must not.
 	skips  func(*feed, piece) bool
 	window int    // the device's Receive Maximum
@@ -99,11 +101,12 @@ func (m *merger) chooseFeed() *feed {
 	var holds func(piece) bool
 	for _, f := range m.order {
 		if len(f.queue) > 0 && (holds == nil || !holds(f.queue[0])) {
-			id := f.queue[0].id
-			// The target alone keeps the limit itself.
-			hasRoom := len(m.open) < m.window || len(m.open) == f.open && f == m.feeds[len(m.feeds)-1]
-			if id == 0 || m.open[id] == f || m.open[id] == nil && hasRoom {
-				return f
+			next := f
+			if m.predecessor != nil {
+				next = m.predecessor(f)
+			}
+			if next != nil && m.hasRoomFor(next) {
+				return next
 			}
 		}
 		if f.blocking {
@@ -114,6 +117,14 @@ func (m *merger) chooseFeed() *feed {
 		}
 	}
 	return nil
+}
+
+// hasRoomFor reports whether the device can take the identifier of a feed's first packet.
+func (m *merger) hasRoomFor(f *feed) bool {
+	id := f.queue[0].id
+	// The target alone keeps the limit itself.
+	hasRoom := len(m.open) < m.window || len(m.open) == f.open && f == m.feeds[len(m.feeds)-1]
+	return id == 0 || m.open[id] == f || m.open[id] == nil && hasRoom
 }
 
 // hasOutput reports whether fill has something to do.

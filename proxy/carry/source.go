@@ -62,6 +62,7 @@ type attempt struct {
 	sweep    sweep
 
 	unsubscription unsubscription
+	showsQueue     bool // the PINGREQ of askForQueue has no answer yet
 
 	link     *link           // resumes the session
 	eraser   *link           // deletes it with a clean start
@@ -138,6 +139,7 @@ func (s *source) takeConnack(p piece) {
 			s.denies, s.absent, s.accepted = denies, denies, true
 		}
 		s.targetPing = t.layer.pingTarget()
+		s.askForQueue()
 		s.proof.begin(cmp.Or(connack.ServerKeepAlive, t.connect.KeepAlive))
 		if marker := s.marker; marker != 0 && !s.denies {
 			s.marker = 0

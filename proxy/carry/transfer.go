@@ -194,6 +194,7 @@ func (t *transfer) blameLastStep() {
 func (t *transfer) finish() {
 	t.finished, t.notes.admit = true, nil
 	t.arrival.Connect, t.connect = nil, mqtt.Connect{Version: t.connect.Version}
+	t.layer.alignment = alignment{}
 	t.loop.Disarm(&t.timer)
 	t.cancel()
 	t.endArrival()

@@ -246,6 +246,9 @@ func TestCarriedDeviceGetsWhatItsOldBrokerMissed(t *testing.T) {
 		got := listOnTopic(lamp, topic)
 		return slices.Contains(got, "missed") && got[0] == "before" && got[len(got)-1] == "after", fmt.Sprint(got)
 	})
+	if got := slices.Compact(listOnTopic(lamp, topic)); !slices.Equal(got, []string{"before", "missed", "after"}) {
+		t.Errorf("the lamp got %v", got)
+	}
 	w.awaitAlarm("shared_topic_order", `"lamp"`)
 }
 
