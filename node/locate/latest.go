@@ -2,6 +2,7 @@ package locate
 
 import (
 	"context"
+	"slices"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/internal/locator"
@@ -20,7 +21,7 @@ func (r *Router) FindLatest(ctx context.Context, key fsm.DeviceKey, ask bool) (_
 	last, moved := r.Tables.LastPlace(key)
 	legs := appendLegs(topo, nil, last)
 	// After a move, applications write at the new home before the device has been there.
-	if (len(legs) == 0 || moved) && rec.leg != (fsm.Leg{}) {
+	if (len(legs) == 0 || moved && !r.crossesToSession(topo, key, rec.leg)) && rec.leg != (fsm.Leg{}) {
 		legs = append(legs, rec.leg)
 	} else if len(legs) == 0 && rec.home.Cluster != nil { // it has never connected, so it has no node yet
 		legs = rec.home.Cluster.Legs()
@@ -45,4 +46,13 @@ func (r *Router) FindLatest(ctx context.Context, key fsm.DeviceKey, ask bool) (_
 		to.Places = append(to.Places, at)
 	}
 	return appendLegs(topo, nil, to.Places...), found.At[0].Will, true
+}
+
+// crossesToSession reports whether a shared topic takes a device's values from its new home to its carried session.
+// Applications write there too, so the home has only what publishers have left behind.
+func (r *Router) crossesToSession(topo *fsm.Topology, key fsm.DeviceKey, home fsm.Leg) bool {
+	at, carried := r.Tables.SessionPlace(key, true)
+	return carried && slices.ContainsFunc(topo.SharedTopics, func(s *fsm.SharedTopic) bool {
+		return s.Stopped == "" && topo.Joins(s, home) && topo.Joins(s, fsm.Leg{Cluster: at.Cluster})
+	})
 }

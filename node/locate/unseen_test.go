@@ -141,6 +141,17 @@ func TestLatestPlace(t *testing.T) {
 	})
 }
 
+func TestSharedValuesOfAMovedSleeperAreAtItsSession(t *testing.T) {
+	play(t, func(w *world) {
+		w.write(&fsm.RaiseFeatures{Level: fsm.Level7})
+		w.carrySession(false)
+		w.writeAll(moveToEast)
+		w.expectLatest("west/w1 east/e1")
+		w.write(&fsm.PutSharedTopic{Filter: "devices/+/note"})
+		w.expectLatest("west/w1")
+	})
+}
+
 func TestLatestPlaceOfADeviceWithoutANode(t *testing.T) {
 	play(t, func(w *world) {
 		w.writeAll(func(g *gateway) { g.Assign("new", "west") })
