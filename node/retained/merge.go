@@ -211,7 +211,8 @@ func (r *run) chooseLatest(sources []*holding) map[string]choice {
 			best, known := choices[topic]
 			confirmed[topic] = confirmed[topic] || best.Digest == v.Digest && !r.isDoubtful(choice{v, m, i}, h)
 			// Within one stay, the broker of that stay has the last word.
-			if order := v.compare(best.version); !known || order > 0 || order == 0 && v.Stay == h.record.Stay {
+			order := v.compare(best.version)
+			if !known || order > 0 || order == 0 && v.Stay == h.record.Stay || best.Digest != v.Digest && r.hasCrossed(topic, best, h) {
 				if !exists {
 					m = Message{Topic: topic, QoS: 1}
 				}

@@ -1,0 +1,31 @@
+package retained
+
+import (
+	"slices"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/application/packet"
+)
+
+// hasCrossed reports whether a shared topic has taken the target's value to the source, while the device was there. The
+// source then has the last word. Its record cannot show that if the value has since returned to what it was.
+func (r *run) hasCrossed(topic string, target choice, source *holding) bool {
+	if !r.arriving || r.unmerged || r.hid != "" || len(r.Sources) > 1 || target.Stay >= r.record.Stay {
+		return false
+	}
+	topo, began := r.tables.Topology(), source.record.Stay
+	if source.stored.Payload == "" { // nothing says when the device came there
+		return false
+	}
+	return slices.ContainsFunc(topo.SharedTopics, func(shared *fsm.SharedTopic) bool {
+		hasLostNothing := func(at fsm.Place) bool {
+			cluster := topo.ClusterByID(at.Cluster)
+			if cluster == nil {
+				return false
+			}
+			member, _ := shared.Member(cluster.LegOf(at.Node))
+			return member.Filled && stay(member.LossMillis*1000) < began
+		}
+		return shared.Stopped == "" && packet.Matches(shared.Filter, topic) && hasLostNothing(r.To) && hasLostNothing(source.place)
+	})
+}

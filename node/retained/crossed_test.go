@@ -1,0 +1,42 @@
+package retained
+
+import (
+	"testing"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+// A switch at west writes "off" while the pump is at east. If that has crossed, east's "on" is a later write.
+func TestSharedValueThatReturnedIsTheLatest(t *testing.T) {
+	for name, tc := range map[string]struct {
+		filter string
+		loss   time.Duration // after the move to east
+		want   string
+	}{
+		"shared":         {"devices/#", -time.Hour, "on"},
+		"perhaps missed": {"devices/#", time.Second, "off"},
+		"not shared":     {"groups/#", -time.Hour, "off"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, quirks{}, func(w *world) {
+				w.Write(&fsm.PutSharedTopic{Filter: tc.filter})
+				note := &fsm.NoteSharedTopic{ID: w.Topology().SharedTopics[0].ID}
+				for _, at := range []fsm.Place{placeOf(west), placeOf(east)} {
+					leg := w.Topology().ClusterByID(at.Cluster).LegOf(at.Node)
+					member := fsm.ShareMember{Leg: leg, Filled: true, LossMillis: time.Now().Add(tc.loss).UnixMilli()}
+					note.Members = append(note.Members, member)
+				}
+				w.Write(note)
+				w.setValues(west, values{"state": "on"})
+				w.finishCopy(west, east, 0)
+				time.Sleep(time.Minute)
+				w.setValues(west, values{"state": "off"})
+				w.finishCopy(east, west, 0)
+				w.wantValues(west, values{"state": tc.want})
+				w.finishCopy(west, east, 0)
+				w.wantValues(east, values{"state": tc.want})
+			})
+		})
+	}
+}
