@@ -40,13 +40,18 @@ burst, and watches an empty listing for two minutes. Retained values can still d
   - A value that crossed while a broker was disconnected wins over one from that broker's queue, such as a will, with the
     alarm shared_topic_loss. Subscribers get the queued one, and then the winner again if it has at most 512 bytes.
     The queued one wins if the topic has changed gateways since, or if the broker only stood still.
+  - While a connected device is carried, a value on its will's topic does not cross from the old broker if the new one
+    has had a value there. That keeps a late will from replacing "online", and raises the same alarm.
   - A broker catches up on deletions that it missed, unless another gateway had copied them.
   - A deletion that no gateway saw does not cross. The value can come back, as when you share the topic again.
   - Values on the topics of known devices are not filled in; they follow with --carry-sessions. The publisher's broker
     keeps its value even after a newer one from elsewhere, and a device that moves there without carrying finds it.
     A deletion goes to the device's broker, and then to all others except those where its session waits for a carry.
   - If a carry copies a value whose successor had not reached the old broker, the gateway sends the successor again.
-    One of over 512 bytes or with an expiry is lost if it was published at the new broker and the old one missed it.
+    If it was published at the new broker and the old one missed it, the device may get it only by subscribing again.
+    It is then lost if it has over 512 bytes or an expiry, or if the topic has changed gateways since.
+  - After a loss at either broker, a carry can take a publisher's leftover for newer than a value that has changed and
+    changed back.
 
 If a broker refuses a retained value or a deletion, the gateway sends the present one again, to that broker only. It
 does the same for values of known devices that a broker has missed in an outage. The pause grows from two seconds to a

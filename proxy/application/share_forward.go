@@ -24,7 +24,8 @@ type crossing struct {
 	retryFor       *leg // if set, the only member that gets a copy; see refusedValues
 	receipt        receipt
 	mark           mark
-	rivalled       time.Time // if set, the origin gets the message too; see Share.findRival
+	rivalled       time.Time  // if set, the origin gets the message too; see Share.findRival
+	overtaken      *lastWrite // see Share.findOvertaken
 	number         uint64
 	cost           int
 	copies         []*message
@@ -67,7 +68,7 @@ func (sh *Share) forwardNext(l *leg) bool {
 	c.mark = mark{time.Now(), append(earlier.earlier, l.place)}
 	newer := sh.demoteStaleValue(c)
 	if sh.members[l].received++; c.Retain {
-		c.rivalled = sh.findRival(c)
+		c.rivalled, c.overtaken = sh.findRival(c), sh.findOvertaken(c)
 		sh.noteValue(l, &c.Publish)
 	}
 	if sh.startCrossing(c); newer != nil {
@@ -189,6 +190,9 @@ func (sh *Share) addCopy(c *crossing, lane fsm.DeviceKey, target *leg, with mark
 
 // sendCopies makes one attempt for the first messages of a lane, like [session.sendMessages]. It takes the session's lock.
 func (sh *Share) sendCopies(key fsm.DeviceKey, messages []*message) {
+	if messages = sh.dropLateWills(key, messages); len(messages) == 0 {
+		return
+	}
 	first := messages[0]
 	var places []fsm.Leg
 	if !first.fixed {

@@ -95,3 +95,28 @@ func TestRepeatsOfAFastWriterEnd(t *testing.T) {
 		}
 	})
 }
+
+func TestLateWillDoesNotReplaceTheValueOfACarriedDevice(t *testing.T) {
+	for _, tc := range []struct {
+		topic            string
+		carries, crosses bool
+	}{{"devices/w/state", true, false}, {"devices/w/note", true, true}, {"devices/w/state", false, true}} {
+		runShare(t, "devices/#", func(t *testing.T, w *world, sh *Share, _ *broker) {
+			if w.Assign("w", "east"); tc.carries {
+				w.carryToEast("w")
+			}
+			w.connectDevice("w", "east", true)
+			east, west := w.east.link(), w.west.link()
+			east.send(&packet.Publish{Topic: []byte(tc.topic), Payload: []byte("Online"), Retain: true})
+			pass(time.Second)
+			west.send(&packet.Publish{Topic: []byte(tc.topic), Payload: []byte("Offline"), Retain: true, QoS: 1, ID: 1})
+			if pass(time.Second); tc.crosses {
+				east.expectMessage("Offline")
+				return
+			}
+			west.expectAck(mqtt.PUBACK, 1, 0)
+			east.expectSilence()
+			wantText(t, findMember(sh, "west").Loss, "the value from broker east/east counts as newer")
+		})
+	}
+}
