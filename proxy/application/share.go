@@ -44,7 +44,8 @@ type Share struct {
 	closing              bool
 	stopReason           string
 
-	stayed time.Time // when a change of gateways began to wait; see MustStay
+	skipped time.Time // when a former session last began to miss copies; see hasUnrecordedSkip
+	stayed  time.Time // when a change of gateways began to wait; see MustStay
 }
 
 // OpenShare begins to carry a shared topic. The caller must close the result before the Server.

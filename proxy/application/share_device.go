@@ -115,11 +115,27 @@ func (sh *Share) findFormerPlace(t *fsm.Topology, key fsm.DeviceKey, c *crossing
 		place, since := former.LegOf(left.Node), sh.arrived[key]
 		l := sh.findLeg(place)
 		if since.at.Cluster != 0 && since.at == stored.At && c.number > since.number && (since.skipped || l == nil || l.link == nil) {
-			since.skipped = true
+			if !since.skipped {
+				since.skipped, sh.skipped = true, time.Now()
+			}
 			sh.arrived[key] = since
 			break
 		}
 		return place, true
 	}
 	return fsm.Leg{}, false
+}
+
+// hasUnrecordedSkip reports whether the next gateway would resume the copies for a former session that has just missed one.
+func (sh *Share) hasUnrecordedSkip() bool {
+	if time.Since(sh.skipped) > 2*sh.srv.timers.hold {
+		return false
+	}
+	needsCopies := func(left fsm.LeftPlace) bool { return left.Outcome.Waiting() && !left.Crossed }
+	for key, since := range sh.arrived {
+		if since.skipped && slices.ContainsFunc(sh.srv.opts.Tables.StoredSession(key, fsm.Tenant{}).Left, needsCopies) {
+			return true
+		}
+	}
+	return false
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/application/packet"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
 func makeNote(id uint16, key, payload string) *packet.Publish {
@@ -159,5 +160,20 @@ func TestApplicationDoesNotEndWithACarriedValue(t *testing.T) {
 		pass(2 * clockMargin)
 		w.east.link().send(publishAtWest("later"))
 		app.expectSilence()
+	})
+}
+
+func TestTopicStaysUntilTheTablesKnowOfASkippedCopy(t *testing.T) {
+	runShare(t, "devices/+/inbox", func(t *testing.T, w *world, sh *Share, _ *broker) {
+		arrival := w.carryToEast("e")
+		w.west.behave(behaviour{down: true})
+		pass(2 * time.Second)
+		sh.Flush(t.Context(), []fsm.DeviceKey{"e"})
+		wantEqual(t, "stays before the copy", sh.MustStay(), false)
+		w.east.link().publish(1, "devices/e/inbox", "skipped")
+		w.east.link().expectAck(mqtt.PUBACK, 1, 0)
+		wantEqual(t, "stays after it", sh.MustStay(), true)
+		w.Write(&fsm.NoteSessions{Changes: []fsm.SessionChange{{Owner: arrival.Owner, At: arrival.At, Crossed: true}}})
+		wantEqual(t, "stays after the write", sh.MustStay(), false)
 	})
 }

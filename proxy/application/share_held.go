@@ -72,15 +72,15 @@ func (sh *Share) confirmHolds(stored []fsm.ShareMember) {
 	}
 }
 
-// MustStay reports whether a planned change of gateways has to wait, because it would lose the held copies. It waits
-// about as long as a copy does. Unlike the rest of this file, it takes the session's lock.
+// MustStay reports whether a planned change of gateways has to wait, because it would lose the held copies or their order.
+// It waits about as long as a copy does. Unlike the rest of this file, it takes the session's lock.
 func (sh *Share) MustStay() bool {
 	if sh.ctx.Err() != nil || sh.IsContested() {
 		return false
 	}
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	holds := sh.lateBytes > 0
+	holds := sh.lateBytes > 0 || sh.hasUnrecordedSkip()
 	for _, m := range sh.members {
 		holds = holds || !m.hold.asked.IsZero() // or the next gateway would report the count in the tables as lost
 	}
