@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 )
 
 // maxShareNoteBytes bounds ShareMember.Loss and SharedTopic.Stopped.
@@ -74,7 +75,10 @@ func (c *NoteSharedTopic) Validate() error {
 		}
 		legs[m.Leg] = true
 	}
-	return nil
+	if len(c.Settled) > maxArrayElements || slices.ContainsFunc(c.Settled, func(topic string) bool { return !utf8.ValidString(topic) }) {
+		return invalid("settled", "must be at most %d topics", maxArrayElements)
+	}
+	return c.Writes.validate()
 }
 
 // ListClusters returns the clusters in the form that the tables store.
@@ -131,7 +135,7 @@ func (t *Tables) applyPutSharedTopic(index uint64, c *PutSharedTopic) Result {
 	}
 	next := topo.edit(index)
 	if old != nil && old.Stopped == "" {
-		s.ID, s.Members, s.ResumedClientID = old.ID, old.Members, old.ResumedClientID
+		s.ID, s.Members, s.Writes, s.ResumedClientID = old.ID, old.Members, old.Writes, old.ResumedClientID
 	} else {
 		next.lastShared++
 		s.ID = next.lastShared
@@ -164,7 +168,13 @@ func (t *Tables) applyNoteSharedTopic(index uint64, c *NoteSharedTopic) Result {
 	for i := range s.Members {
 		s.Members[i].KeepLosses(old)
 	}
-	if s.Stopped != old.Stopped || !slices.Equal(s.Members, old.Members) {
+	if s.Writes = nil; s.Stopped == "" {
+		s.Writes = old.Writes.update(c.Writes, c.Settled)
+	}
+	if err := s.Writes.checkSize(); err != nil {
+		return refusal(err)
+	}
+	if s.Stopped != old.Stopped || !slices.Equal(s.Members, old.Members) || !slices.Equal(s.Writes, old.Writes) {
 		next := topo.edit(index)
 		next.setSharedTopic(&s)
 		t.topo.Store(next)
@@ -219,7 +229,7 @@ func (t *Topology) readSharedTopics(n int, next func(v any) error) error {
 		if err := next(s); err != nil {
 			return err
 		}
-		if s.ID <= last || s.ID > t.lastShared || t.SharedTopic(s.Filter) != nil {
+		if s.ID <= last || s.ID > t.lastShared || t.SharedTopic(s.Filter) != nil || s.Writes.validate() != nil {
 			return NewError(CodeInvalid, "", "snapshot holds shared topics that contradict each other")
 		}
 		last, t.SharedTopics = s.ID, append(t.SharedTopics, s)
@@ -264,7 +274,7 @@ func (t *Topology) mergeSharedTopics(backup, running *Topology, resume bool) {
 			}
 		}
 		if now != nil && s.ResumedClientID == "" {
-			s.ID, s.Members, s.Stopped, s.ResumedClientID = now.ID, now.Members, now.Stopped, now.ResumedClientID
+			s.ID, s.Members, s.Writes, s.Stopped, s.ResumedClientID = now.ID, now.Members, now.Writes, now.Stopped, now.ResumedClientID
 		} else if s.ID <= running.lastShared {
 			t.lastShared++
 			s.ID = t.lastShared

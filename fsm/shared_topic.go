@@ -30,6 +30,8 @@ type SharedTopic struct {
 	Stopped string        `cbor:"6,keyasint,omitempty"` // why a gateway or a restore stopped the sharing; empty while it runs
 	// ResumedClientID names the sessions that a restore has taken over from another installation. See [Topology.ShareClientID].
 	ResumedClientID string `cbor:"7,keyasint,omitempty"`
+	// Writes let the next gateway bring a broker's retained values up to date after an outage.
+	Writes SharedWrites `cbor:"8,keyasint,omitempty"`
 	// BackupClientID names the sessions of another installation, if a restore finds them in its backup and they are not in
 	// use here. It is not stored, so only [Rebase.Inspect] sees it.
 	BackupClientID string `cbor:"-"`
@@ -50,6 +52,10 @@ type ShareMember struct {
 	Loss       string `cbor:"7,keyasint,omitempty"` // at most 512 bytes
 	// Held counts the messages for the broker that only the gateway has, in its memory. They are lost if that gateway fails.
 	Held uint64 `cbor:"8,keyasint,omitempty"`
+	// AwayMicros is when its outage began, in Unix microseconds. It is 0 once a gateway has fetched its queue.
+	AwayMicros int64 `cbor:"9,keyasint,omitempty"`
+	// Unrecorded says that the gateway knows of writes for this broker that [SharedTopic.Writes] has no room for.
+	Unrecorded bool `cbor:"10,keyasint,omitempty"`
 }
 
 // PutSharedTopic shares a filter, or changes the clusters and the credential of a shared one. It ends a stop.
@@ -70,6 +76,8 @@ type NoteSharedTopic struct {
 	ID      uint64        `cbor:"1,keyasint"`
 	Members []ShareMember `cbor:"2,keyasint,omitempty"`
 	Stop    string        `cbor:"3,keyasint,omitempty"` // sets Stopped, unless it is empty; at most 512 bytes
+	Writes  SharedWrites  `cbor:"4,keyasint,omitempty"` // replace those with the same topics
+	Settled []string      `cbor:"5,keyasint,omitempty"` // topics whose writes are no longer needed
 }
 
 // Member returns the state of a leg, if it has joined.

@@ -187,8 +187,11 @@ func writePart(w *bufio.Writer, v any) error {
 
 // limitPart returns how long the encoding of a part may be.
 func limitPart(v any) uint32 {
-	if _, is := v.(*Application); is {
+	switch v.(type) {
+	case *Application:
 		return maxHubBytes
+	case *SharedTopic:
+		return maxSnapshotPart + MaxSharedWritesBytes
 	}
 	return maxSnapshotPart
 }

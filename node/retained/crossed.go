@@ -1,6 +1,7 @@
 package retained
 
 import (
+	"hash/crc32"
 	"slices"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -27,5 +28,16 @@ func (r *run) hasCrossed(topic string, target choice, source *holding) bool {
 			return member.Filled && stay(member.LossMillis*1000) < began
 		}
 		return shared.Stopped == "" && packet.Matches(shared.Filter, topic) && hasLostNothing(r.To) && hasLostNothing(source.place)
+	})
+}
+
+// hasMissed reports whether payload is the latest value of a shared topic, and a broker has yet to get it.
+func (r *run) hasMissed(at fsm.Place, topic, payload string) bool {
+	topo := r.tables.Topology()
+	cluster := topo.ClusterByID(at.Cluster)
+	return cluster != nil && slices.ContainsFunc(topo.SharedTopics, func(shared *fsm.SharedTopic) bool {
+		w := shared.Writes.Find(topic)
+		return w != nil && shared.Stopped == "" && w.Deletes == (payload == "") && w.Sum == crc32.ChecksumIEEE([]byte(payload)) &&
+			slices.ContainsFunc(w.Misses, func(m fsm.SharedMiss) bool { return m.Unheard && m.Leg == cluster.LegOf(at.Node) })
 	})
 }

@@ -1,6 +1,7 @@
 package retained
 
 import (
+	"hash/crc32"
 	"testing"
 	"time"
 
@@ -37,6 +38,27 @@ func TestSharedValueThatReturnedIsTheLatest(t *testing.T) {
 				w.finishCopy(west, east, 0)
 				w.wantValues(east, values{"state": tc.want})
 			})
+		})
+	}
+}
+
+// A switch at east has changed the value while west, where the pump slept, was down.
+func TestCopyKeepsAValueThatTheSourceHasMissed(t *testing.T) {
+	for missed, want := range map[string]string{"off": "off", "another": "on"} {
+		simulate(t, quirks{}, func(w *world) {
+			w.Write(&fsm.PutSharedTopic{Filter: "devices/#"})
+			id, topic, at := w.Topology().SharedTopics[0].ID, "devices/pump/state", placeOf(west)
+			w.Write(&fsm.NoteSharedTopic{ID: id, Writes: fsm.SharedWrites{{
+				Topic: topic, Sum: crc32.ChecksumIEEE([]byte(missed)),
+				Misses: []fsm.SharedMiss{{Leg: w.Topology().ClusterByID(at.Cluster).LegOf(at.Node), Unheard: true}},
+			}}})
+			w.setValues(west, values{"state": "on"})
+			w.setValues(east, values{"state": "off"})
+			w.finishCopy(west, east, 0)
+			w.wantValues(east, values{"state": want})
+			w.Write(&fsm.NoteSharedTopic{ID: id, Settled: []string{topic}})
+			w.finishCopy(east, west, 0)
+			w.wantValues(west, values{"state": want})
 		})
 	}
 }

@@ -209,6 +209,10 @@ func (r *run) chooseLatest(sources []*holding) map[string]choice {
 				continue // the channel cannot see it
 			}
 			best, known := choices[topic]
+			if own := r.target.Messages[topic]; m.Payload != own.Payload && r.hasMissed(h.place, topic, own.Payload) {
+				choices[topic], confirmed[topic] = choice{v.change(digestPayload(own.Payload), r.record.Stay), own, -1}, true
+				continue
+			}
 			confirmed[topic] = confirmed[topic] || best.Digest == v.Digest && !r.isDoubtful(choice{v, m, i}, h)
 			// Within one stay, the broker of that stay has the last word.
 			order := v.compare(best.version)

@@ -36,8 +36,9 @@ type Share struct {
 	// heldBytes is the memory of the messages that their brokers still have, and lateBytes that of the others.
 	heldBytes, lateBytes int
 	touched              map[string]bool      // topics with a live retained message; nil unless a member is being filled
-	written              map[string]lastWrite // by topic, as far as this gateway has seen
+	written              map[string]lastWrite // by topic, as far as this gateway has seen or the journal says
 	arrived              map[fsm.DeviceKey]arrival
+	journal              journal
 	loops                loopWatch
 	ticked, thawed       time.Time     // see noteTick
 	saveNow              chan struct{} // wakes saveMembers
@@ -56,6 +57,7 @@ func (srv *Server) OpenShare(topic *fsm.SharedTopic, o ShareOptions) *Share {
 	})
 	sh := &Share{
 		session: s, opts: o, topic: topic, members: map[*leg]*member{}, ticked: time.Now(), saveNow: make(chan struct{}, 1),
+		written: map[string]lastWrite{}, journal: journal{readUntil: time.Now().Add(srv.timers.hold)},
 	}
 	s.share, s.accepted, s.log = sh, true, srv.opts.Logger.With("shared_topic", topic.Filter)
 	s.subs.put(fsm.ApplicationFilter{Filter: topic.Filter, QoS: 1, NoLocal: true, RetainAsPublished: true, RetainHandling: 2})
@@ -81,7 +83,11 @@ func (sh *Share) serve() {
 	helpers.Wait()
 	sh.running.Wait()
 	sh.srv.reserve.Add(sh.inbound.countReserved())
-	sh.writeMembers(sh.srv.ctx)
+	for end := time.Now().Add(sh.srv.timers.write); ; {
+		if wrote, more := sh.writeMembers(sh.srv.ctx); !wrote || !more || time.Now().After(end) {
+			return
+		}
+	}
 }
 
 // noteTick notices that this process was frozen. The caller holds the session's lock.

@@ -2,13 +2,14 @@ package application
 
 import (
 	"hash/crc32"
+	"slices"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 )
 
-// A carry copies a device's retained values from its old broker. It cannot know of newer ones that a shared topic has yet to
-// bring there, so the Share defends those. Except for protectAtOrigin, this file needs the session's lock.
+// A carry copies a device's retained values from its old broker. It knows of newer ones only from the journal, so the
+// Share defends those. Except for protectAtOrigin, this file needs the session's lock.
 
 // isCarried reports whether a message is a device's value that a carry has brought to its new broker. It must not go back to
 // the old one, which may have a newer value by now.
@@ -23,17 +24,62 @@ func (sh *Share) restoreOverwritten(carried *crossing) {
 	case last.sum == sum:
 	case last.missed:
 		value := refusedValue{origin: last.origin, sent: last.at, sum: last.sum, former: sum, deletes: last.deletes}
+		sh.members[carried.origin].refused.remove(string(carried.Topic)) // or its former value would stay
 		sh.members[carried.origin].refused.put(string(carried.Topic), value)
 	case newer != nil && newer.origin == carried.origin: // one from another member follows its device anyway
 		newer.rivalled = time.Now()
 	}
 }
 
-func (sh *Share) noteMissedWrite(c *crossing) {
+// noteMissedWrite schedules a retry for a member that was away.
+func (sh *Share) noteMissedWrite(l *leg, c *crossing) {
+	topic := string(c.Topic)
+	sh.members[l].refused.put(topic, refusedValue{
+		origin: c.origin, sent: c.mark.sent, sum: crc32.ChecksumIEEE(c.Payload), former: sh.written[topic].former,
+		deletes: len(c.Payload) == 0, unheard: l.serves(sh.findSession(topic).At),
+	})
 	if last := sh.written[string(c.Topic)]; last.number == c.number {
 		last.missed = true
 		sh.written[string(c.Topic)] = last
 	}
+}
+
+func (sh *Share) findSession(topic string) fsm.StoredSession {
+	return sh.srv.opts.Tables.StoredSession(sh.srv.opts.Router.DeviceKey(topic), fsm.Tenant{})
+}
+
+// followDevices passes the values that devices have missed at a member on to their new members. It does so when a device
+// arrives, and again when the carry has ended, because the old queue can end with an older value.
+func (sh *Share) followDevices(from *leg) {
+	if sh.members[from] == nil {
+		return
+	}
+	t, r, began := sh.srv.opts.Tables.Topology(), &sh.members[from].refused, time.Now()
+	for topic, v := range r.topics {
+		if !v.unheard || sh.isReplaced(topic, v) {
+			continue
+		}
+		stored := sh.findSession(topic)
+		var to *leg
+		if c := t.ClusterByID(stored.At.Cluster); c != nil && c.LegOf(stored.At.Node) != from.place {
+			to = sh.findLeg(c.LegOf(stored.At.Node))
+		}
+		isCarried := to != nil && !slices.ContainsFunc(stored.Left, func(left fsm.LeftPlace) bool {
+			return from.serves(left.Place) &&
+				(left.Outcome.Waiting() || left.Retained == fsm.RetainedFailed && t.CanCopyRetained(left, stored.At))
+		})
+		if to == v.passedTo && !isCarried {
+			continue
+		}
+		if v.passedTo = nil; to != nil {
+			sh.members[to].refused.put(topic, v)
+		}
+		if v.unheard = !isCarried; v.unheard {
+			v.passedTo = to
+		}
+		r.put(topic, v)
+	}
+	r.followAt = time.Now().Add(max(sh.srv.timers.check, 50*time.Since(began)))
 }
 
 // protectAtOrigin keeps a late copy from undoing a value that was published at the device's new broker. The copy would take

@@ -33,6 +33,7 @@ type crossing struct {
 	toDevice       bool // it goes through the lane of a device
 	protected      bool // only that lane uses it; see Share.protectAtOrigin
 	cleansUp       bool // its remaining copies only delete leftovers; see Share.deleteElsewhere
+	unheard        bool // it is the retry of a message that its device has missed
 	parked         bool // it has no copies yet; see loopWatch
 	released       bool // the origin has its acknowledgement
 }
@@ -341,9 +342,8 @@ func (sh *Share) noteMiss(l *leg, c *crossing, why outcome) {
 	}
 	if p.Retain && why.reason == reasonUnavailable {
 		to.noteMissedValue(string(p.Topic))
-		if sh.isOfKnownDevice(string(p.Topic)) { // a fill leaves these out
-			sh.noteRefusedCopy(l, &message{Publish: *p, crossing: c, arrived: c.mark.sent})
-			sh.noteMissedWrite(c)
+		if sh.isOfKnownDevice(string(p.Topic)) || len(p.Payload) == 0 { // a fill leaves the first out, and cannot list the second
+			sh.noteMissedWrite(l, c)
 		}
 	}
 }

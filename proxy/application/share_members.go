@@ -93,6 +93,10 @@ func (sh *Share) addMember(l *leg) {
 		sh.noteLoss(m, fmt.Sprintf("may have missed messages: the previous gateway held about %d for it", m.Held))
 		m.Missed, m.Held = m.Missed+m.Held, 0
 	}
+	if m.refused.journal = &sh.journal; m.Unrecorded {
+		sh.noteLoss(m, "may keep outdated retained values: the previous gateway could not record all changes; publish them again")
+		m.Unrecorded = false
+	}
 	m.Outdated = m.Outdated || !joined
 	l.owesClean = !joined && !m.founder // a session from an earlier membership would replay old messages
 	sh.members[l] = m
@@ -106,6 +110,9 @@ func (sh *Share) noteLink(k *link) {
 	}
 	if m.left = (time.Time{}); k.leg.tried && (m.late || !k.leg.isFlapping()) { // a fight with another gateway is no outage
 		m.left = m.moved
+	}
+	if sh.readJournal(); m.AwayMicros != 0 {
+		m.left = time.UnixMicro(m.AwayMicros)
 	}
 	m.late, m.progress, m.moved, m.inRow, m.queued, m.proofs = false, 0, time.Now(), 0, 0, 0
 	// A broker queues nothing with QoS 0, and after a crash it returns with the session and the values of its last save.
@@ -208,6 +215,7 @@ func (sh *Share) watchMembers() {
 		m.late = time.Since(m.moved) > sh.srv.timers.check
 		m.joined = m.joined || l.link != nil && l.subscribed
 		anyLate = anyLate || m.late
+		sh.watchAbsence(l, m)
 	}
 	if anyLate {
 		sh.reviewAll()
@@ -231,24 +239,30 @@ func (sh *Share) saveMembers() {
 		case <-sh.saveNow:
 		case <-time.After(wait):
 		}
-		if wait = sh.srv.timers.retry; sh.writeMembers(sh.ctx) {
+		wait = sh.srv.timers.retry
+		if wrote, more := sh.writeMembers(sh.ctx); wrote && !more {
 			wait = sh.srv.timers.check
 		}
 	}
 }
 
-// writeMembers reports whether there was anything to write. After a failure, the next call tries again.
-func (sh *Share) writeMembers(ctx context.Context) bool {
+// writeMembers reports whether there was anything to write, and whether the journal needs another note. After a failure,
+// the next call tries again.
+func (sh *Share) writeMembers(ctx context.Context) (wrote, more bool) {
 	stored := sh.findStored(sh.srv.opts.Tables.Topology())
 	sh.mu.Lock()
 	note := &fsm.NoteSharedTopic{ID: sh.topic.ID, Stop: sh.stopReason}
+	sh.readJournal()
+	sh.addWrites(note, cmp.Or(stored, sh.topic).Writes)
+	more = len(sh.journal.changed) > 0
 	hasSource, held := slices.ContainsFunc(sh.legs, sh.hasAllValues), sh.countHeld()
 	for _, l := range sh.legs {
 		m := sh.members[l]
 		if m.KeepLosses(cmp.Or(stored, sh.topic)); m.joined || m.Missed > 0 {
 			state := m.ShareMember
 			state.Held = m.updateHold(held[l])
-			if hasSource && !m.refused.isEmpty() { // the next gateway does not know the topics, so it must fill the member
+			state.Unrecorded = m.Unrecorded || more && m.needsJournal()
+			if hasSource && state.Unrecorded && !m.refused.isEmpty() { // the next gateway must find the topics by a fill
 				state.Filled, state.Outdated = false, true
 			}
 			note.Members = append(note.Members, state)
@@ -257,19 +271,21 @@ func (sh *Share) writeMembers(ctx context.Context) bool {
 	sh.mu.Unlock()
 	slices.SortFunc(note.Members, func(a, b fsm.ShareMember) int { return compareAge(a.Leg, b.Leg) })
 	if stored == nil || stored.Stopped != "" || sh.findEnding() == endTakenOver ||
-		note.Stop == "" && slices.Equal(stored.Members, note.Members) {
-		return false
+		note.Stop == "" && slices.Equal(stored.Members, note.Members) && len(note.Writes)+len(note.Settled) == 0 {
+		return false, false
 	}
 	ctx, cancel := context.WithTimeout(ctx, sh.srv.timers.write/3)
 	defer cancel()
-	if _, err := sh.srv.opts.Log.Propose(ctx, note); err != nil {
-		sh.log.Debug("members of shared topic not stored", "error", err)
-		return true
-	}
+	_, err := sh.srv.opts.Log.Propose(ctx, note)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
+	if err != nil {
+		sh.journal.noteChanges(note.Writes, note.Settled)
+		sh.log.Debug("members of shared topic not stored", "error", err)
+		return true, false
+	}
 	sh.confirmHolds(note.Members)
-	return true
+	return true, more
 }
 
 func (m *member) noteUndecided(topic string) {

@@ -26,11 +26,11 @@ type storedValue struct {
 type lastWrite struct {
 	origin  *leg
 	at      time.Time
-	number  uint64 // of its crossing
+	number  uint64 // of its crossing; 0 if the journal had it
 	sum     uint32 // of the payload
 	former  uint32 // sum of the message before it; 0 if there was none
 	deletes bool
-	missed  bool // by a member, and it is on the topic of a device
+	missed  bool // by a member; see Share.noteMissedWrite
 	queued  bool // it had QoS 1, so a broker would queue the writer's next one for the gateway
 	// repeat is the message without its retain flag, or nil. See [Share.keepValue].
 	repeat *packet.Publish
@@ -51,6 +51,9 @@ func (sh *Share) noteValue(from *leg, p *packet.Publish) {
 		time.Since(last.at) < sh.srv.timers.check && sh.srv.opts.Router.DeviceKey(string(p.Topic)) == "" {
 		m.unsure = time.Now()
 	}
+	if sh.journal.inUse {
+		sh.journalValue(string(p.Topic))
+	}
 	delete(sh.members[from].refused.topics, string(p.Topic))
 	if sh.touched != nil {
 		sh.touched[string(p.Topic)] = true
@@ -61,8 +64,11 @@ func (sh *Share) noteValue(from *leg, p *packet.Publish) {
 			m.Outdated = m.Outdated && (!m.Filled || len(m.undecided) > 0)
 		}
 	}
-	if sh.written == nil || len(sh.written) >= maxMissedTopics {
-		sh.written = map[string]lastWrite{}
+	if len(sh.written) >= maxMissedTopics {
+		for _, m := range sh.members {
+			m.refused.removeFunc(sh.isReplaced)
+		}
+		sh.written, sh.journal.readUntil = map[string]lastWrite{}, time.Time{}
 	}
 	sh.written[string(p.Topic)] = lastWrite{
 		origin: from, at: time.Now(), number: sh.arrivals + 1, sum: crc32.ChecksumIEEE(p.Payload),

@@ -12,8 +12,8 @@ import (
 
 // A broker can refuse a retained message in its PUBACK, and gives no sign when its access rules or quotas change. So the
 // gateway retries with back-off. It keeps only the topic and a checksum, reads the value from a member that has it, and
-// sends it to the refusing member alone. The values of devices that a member has missed in an outage take the same way.
-// This file needs the session's lock.
+// sends it to the refusing member alone. Deletions and values of devices that a member has missed in an outage take the same
+// way. This file needs the session's lock.
 
 // Bounds of the back-off.
 const (
@@ -35,21 +35,26 @@ func (r lastRefusal) describe() string {
 	return fmt.Sprintf("it refuses copies, such as one on %.128q; check its access rules and limits", r.topic)
 }
 
-// refusedValues are the retained messages that one member has refused. The zero value is ready.
+// refusedValues are the retained messages that one member has refused.
 type refusedValues struct {
-	topics  map[string]refusedValue
-	example string // the topic that the warning names
-	pause   time.Duration
-	retryAt time.Time
+	journal  *journal
+	topics   map[string]refusedValue
+	example  string // the topic that the warning names
+	pause    time.Duration
+	retryAt  time.Time
+	followAt time.Time
 }
 
 // refusedValue identifies the latest retained message on a topic.
 type refusedValue struct {
-	origin  *leg
-	sent    time.Time
-	sum     uint32 // of the payload
-	former  uint32 // sum of the value that the member had before its first refusal
-	deletes bool
+	origin    *leg
+	sent      time.Time
+	sum       uint32 // of the payload
+	former    uint32 // sum of the value that the member had before its first refusal
+	deletes   bool
+	unheard   bool // see [fsm.SharedMiss]
+	inherited bool // from a gateway that may have copied a newer value after its last note
+	passedTo  *leg // the member to which the device has gone; see followDevices
 }
 
 // mayBeOlderThan reports whether a client may have written a value at the member since. Access rules that refuse the
@@ -65,7 +70,10 @@ func (v refusedValue) matches(stored storedValue) bool {
 func (r *refusedValues) isEmpty() bool { return len(r.topics) == 0 }
 
 func (r *refusedValues) add(m *message, former uint32) {
-	r.put(string(m.Topic), refusedValue{m.crossing.origin, m.arrived, crc32.ChecksumIEEE(m.Payload), former, len(m.Payload) == 0})
+	r.put(string(m.Topic), refusedValue{
+		origin: m.crossing.origin, sent: m.arrived, sum: crc32.ChecksumIEEE(m.Payload), former: former, deletes: len(m.Payload) == 0,
+		unheard: m.crossing.unheard,
+	})
 }
 
 // put keeps the former value of a topic that it knows already.
@@ -79,7 +87,27 @@ func (r *refusedValues) put(topic string, v refusedValue) {
 	}
 	if known || len(r.topics) < maxMissedTopics {
 		r.topics[topic] = v
+		r.journal.noteChange(topic)
 	}
+}
+
+func (r *refusedValues) remove(topic string) {
+	delete(r.topics, topic)
+	r.journal.noteChange(topic)
+}
+
+func (r *refusedValues) removeFunc(isDone func(string, refusedValue) bool) {
+	for topic, v := range r.topics {
+		if isDone(topic, v) {
+			r.remove(topic)
+		}
+	}
+}
+
+// isReplaced reports whether the topic has had a newer value.
+func (sh *Share) isReplaced(topic string, v refusedValue) bool {
+	last, seen := sh.written[topic]
+	return seen && last.sum != v.sum && !last.at.Before(v.sent)
 }
 
 // noteSent follows a retained copy that was not refused. With QoS 0, only the next listing shows whether it was stored.
@@ -87,7 +115,7 @@ func (r *refusedValues) noteSent(m *message) {
 	if _, known := r.topics[string(m.Topic)]; known && m.QoS == 0 {
 		r.add(m, 0)
 	} else if known {
-		delete(r.topics, string(m.Topic))
+		r.remove(string(m.Topic))
 	}
 }
 
@@ -112,6 +140,9 @@ func (sh *Share) noteRefusedCopy(l *leg, m *message) {
 func (sh *Share) retryRefusals() {
 	for _, l := range slices.Clone(sh.legs) {
 		m, began := sh.members[l], time.Now()
+		if m != nil && began.After(m.refused.followAt) {
+			sh.followDevices(l)
+		}
 		if m == nil || m.refused.isEmpty() || began.Before(m.refused.retryAt) || !sh.isReady(l) {
 			continue
 		}
@@ -128,11 +159,12 @@ func (sh *Share) resendRefused(l *leg, r *refusedValues) {
 	if !sh.flush(sh.ctx) {
 		return
 	}
-	maps.DeleteFunc(r.topics, func(topic string, v refusedValue) bool {
-		last, seen := sh.written[topic]
-		return seen && last.sum != v.sum && !last.at.Before(v.sent) && !sh.touched[topic] // a newer value has replaced it
-	})
+	r.removeFunc(func(topic string, v refusedValue) bool { return sh.isReplaced(topic, v) && !sh.touched[topic] })
 	tried := maps.Clone(r.topics)
+	if maps.DeleteFunc(tried, func(_ string, v refusedValue) bool { return v.passedTo != nil }); len(tried) == 0 {
+		r.pause = minRefusalPause / 2 // this was no attempt
+		return
+	}
 	found, postponed := sh.fetchRefused(l, tried)
 	if !sh.flush(sh.ctx) { // a newer value that a listing has missed is now in sh.touched
 		return
@@ -140,14 +172,17 @@ func (sh *Share) resendRefused(l *leg, r *refusedValues) {
 	for i, p := range found {
 		if sh.paceValues(i); !sh.touched[string(p.Topic)] && sh.ctx.Err() == nil {
 			c := sh.addValueCrossing(p, tried[string(p.Topic)].origin)
-			c.retryFor = l
+			if c.retryFor, c.unheard = l, tried[string(p.Topic)].unheard; !p.Retain && c.origin == l {
+				c.mark = c.mark.repeatAt(l.place)
+			}
 			sh.dispatch(c)
 			sh.review(c)
 		}
 	}
 	if sh.flush(sh.ctx) && sh.ctx.Err() == nil {
 		// Another refusal has renewed its entry. The other values have arrived or expired, or their device has left.
-		maps.DeleteFunc(r.topics, func(topic string, v refusedValue) bool {
+		sh.followDevices(l)
+		r.removeFunc(func(topic string, v refusedValue) bool {
 			_, waits := postponed[topic]
 			return v == tried[topic] && !waits
 		})
@@ -165,7 +200,14 @@ func (sh *Share) fetchRefused(
 	}
 	for topic, v := range refused {
 		switch last := sh.written[topic]; {
-		case v.matches(own[topic]), sh.touched[topic]:
+		case sh.touched[topic]:
+		case v.matches(own[topic]):
+			if repeat := own[topic].Publish; v.unheard {
+				repeat.CutRetainedMark()
+				repeat.Retain = false // so that it cannot replace a newer value
+				found = append(found, repeat)
+			}
+		case v.inherited && own[topic].copied.After(v.sent):
 		case v.mayBeOlderThan(own[topic]):
 			sh.members[l].noteUndecided(topic)
 		case v.deletes: // no listing proves a deletion, because access rules can hide the value too

@@ -1,0 +1,136 @@
+package application
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+)
+
+func (w *refusalWorld) beginOutage() {
+	w.west.allow()
+	w.west.broker.behave(behaviour{down: true})
+	pass(20 * time.Second)
+}
+
+func (w *refusalWorld) changeGateway() {
+	w.share.Close()
+	w.share = w.gateways[1].OpenShare(w.Topology().SharedTopic("#"), w.share.opts)
+	pass(time.Millisecond)
+	w.east.leg, w.north.leg = w.east.broker.link(), w.north.broker.link()
+	pass(20 * time.Second)
+}
+
+func (w *refusalWorld) endOutage() {
+	w.west.broker.behave(behaviour{})
+	pass(2 * maxRefusalPause)
+}
+
+func (w *refusalWorld) countWrites() int { return len(w.Topology().SharedTopic("#").Writes) }
+
+func TestMissedValuesOutliveTheGateway(t *testing.T) {
+	for _, topic := range []string{"devices/w/config", "groups/scene"} {
+		for _, missed := range [][]string{{"night"}, {""}, {"", "night"}, {"night", ""}} {
+			runRefusals(t, func(t *testing.T, w *refusalWorld) {
+				w.west.write(topic, "day", 1)
+				w.beginOutage()
+				for _, payload := range missed {
+					w.east.write(topic, payload, 1)
+					w.changeGateway()
+				}
+				w.endOutage()
+				w.west.locked(func() { wantEqual(t, "heard on "+topic, w.west.heard, missed[len(missed)-1]+";") })
+				wantEqual(t, "warning", findMember(w.share, "west").Warning, "")
+				wantEqual(t, "writes in the tables", w.countWrites(), 0)
+			})
+		}
+	}
+}
+
+// A gateway can fail between a newer copy and its next note.
+func TestOutdatedJournalDeletesNoNewerCopy(t *testing.T) {
+	runRefusals(t, func(t *testing.T, w *refusalWorld) {
+		newer := makeNote(1, "w", "new")
+		w.beginOutage()
+		w.east.write(string(newer.Topic), "", 1)
+		mark{time.Now(), []fsm.Leg{findMember(w.share, "east").Leg}}.addTo(newer)
+		w.west.locked(func() { w.west.values[string(newer.Topic)] = *newer })
+		w.changeGateway()
+		wantEqual(t, "writes in the tables", w.countWrites(), 1)
+		w.endOutage()
+		w.west.locked(func() { wantEqual(t, "heard", w.west.heard, "") })
+	})
+}
+
+func TestJournalGrowsOnlyInAnOutage(t *testing.T) {
+	runRefusals(t, func(t *testing.T, w *refusalWorld) {
+		writeOften := func() {
+			for i := range 3 {
+				w.east.write("devices/e/level", fmt.Sprint(i), 1)
+				pass(2 * time.Second)
+			}
+		}
+		writeOften()
+		wantEqual(t, "writes before", w.countWrites(), 0)
+		w.beginOutage()
+		writeOften()
+		index := w.Topology().Index
+		writeOften()
+		wantEqual(t, "writes", w.countWrites(), 1)
+		wantEqual(t, "last change of the tables", w.Topology().Index, index)
+		w.endOutage()
+		wantEqual(t, "writes after", w.countWrites(), 0)
+	})
+}
+
+func TestNextGatewayReportsAFullJournal(t *testing.T) {
+	for topics, isFull := range map[int]bool{60: false, 80: true} {
+		runRefusals(t, func(t *testing.T, w *refusalWorld) {
+			w.beginOutage()
+			for i := range topics {
+				w.east.write(fmt.Sprintf("groups/%060000d", i), "", 1)
+			}
+			w.changeGateway()
+			wantEqual(t, "told", strings.Contains(findMember(w.share, "west").Loss, "publish them again"), isFull)
+			wantEqual(t, "all are recorded", w.countWrites() == topics, !isFull)
+		})
+	}
+}
+
+func TestMissedValueFollowsItsDevice(t *testing.T) {
+	const topic = "devices/w/note"
+	for _, origin := range []string{"east", "north"} {
+		runRefusals(t, func(t *testing.T, w *refusalWorld) {
+			w.carryThrough("w", "west")
+			w.beginOutage()
+			map[string]*valueStore{"east": w.east, "north": w.north}[origin].write(topic, "new", 1)
+			w.changeGateway()
+			from := w.share.findSession(topic).At
+			arrival := w.carryThrough("w", "east")
+			pass(time.Minute)
+			w.east.locked(func() { wantEqual(t, "heard during the outage", w.east.heard, "new;") })
+			w.endOutage()
+			w.Write(&fsm.NoteSessions{Changes: []fsm.SessionChange{{Owner: arrival.Owner, At: arrival.At, Left: from, Outcome: fsm.CarryDone}}})
+			pass(time.Minute)
+			w.east.locked(func() {
+				wantEqual(t, "heard after the old queue", w.east.heard, "new;new;")
+				wantEqual(t, "stored", string(w.east.values[topic].Payload), "new")
+			})
+			wantEqual(t, "writes in the tables", w.countWrites(), 0)
+		})
+	}
+}
+
+func TestNextGatewayKnowsThatAQueuedWillIsOlder(t *testing.T) {
+	runRefusals(t, func(t *testing.T, w *refusalWorld) {
+		w.beginOutage()
+		w.east.write("devices/e/note", "online", 1)
+		w.changeGateway()
+		w.west.broker.behave(behaviour{queued: makeNote(1, "e", "offline")})
+		pass(time.Minute)
+		w.east.locked(func() { wantEqual(t, "stored", string(w.east.values["devices/e/note"].Payload), "online") })
+		wantText(t, findMember(w.share, "west").Loss, "counts as newer")
+	})
+}
