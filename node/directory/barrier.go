@@ -66,7 +66,9 @@ func (p *partition) finishRound() {
 			return
 		}
 	}
+	var t turns
 	for _, e := range p.barrier.current {
+		t.countStep()
 		if h := e.from.holder; p.findEntry(h, &e.record) == e {
 			e.flags = e.flags&^flagQueued | flagConfirmed
 			p.answerQuery(h, &e.record)

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// stepsPerTurn is about half a millisecond of work on records.
-const stepsPerTurn = 256
+// stepsPerTurn is under a millisecond of work on records, even if they need new memory.
+const stepsPerTurn = 96
 
 // turns makes a goroutine yield while it works through millions of records. Go would let it run for 10 to 20 ms, and an
 // event loop that waits behind several such goroutines serves no device. The zero value is ready.

@@ -27,6 +27,7 @@ type Loop struct {
 	// Only for the goroutine that runs the rounds.
 	now    time.Time
 	round  uint32
+	took   time.Duration // by the last round
 	timers wheel
 	ready  []*Conn // asked for another call, see Conn.queue
 	spare  []*Conn // the other array of ready
@@ -164,6 +165,7 @@ func (l *Loop) serveRound() time.Duration {
 		l.register()
 	}
 	took := time.Since(l.now)
+	l.took = took
 	if l.work.Add(int64(took)); took > longRound {
 		l.recentRounds.Add(int64(took / longRound))
 	}
@@ -238,58 +240,4 @@ func (l *Loop) register() {
 		}
 	}
 	l.fresh = l.fresh[:0]
-}
-
-// table finds a connection by its slot. A slot is used again, the generation of a connection never within 2^32: an event of
-// a connection that is gone finds another generation and is dropped.
-type table struct {
-	pages []*[512]*Conn
-	free  []uint32
-	used  uint32
-	gen   uint32
-}
-
-func (t *table) add(c *Conn) {
-	if n := len(t.free); n > 0 {
-		c.slot, t.free = t.free[n-1], t.free[:n-1]
-	} else {
-		if t.used%512 == 0 {
-			t.pages = append(t.pages, new([512]*Conn))
-		}
-		c.slot = t.used
-		t.used++
-	}
-	if t.gen++; t.gen == 0 { // 0 is for what is not a connection
-		t.gen++
-	}
-	c.gen = t.gen
-	t.set(c.slot, c)
-}
-
-func (t *table) remove(c *Conn) {
-	t.set(c.slot, nil)
-	t.free = append(t.free, c.slot)
-}
-
-// set changes what a slot that is not free has.
-func (t *table) set(slot uint32, c *Conn) { t.pages[slot/512][slot%512] = c }
-
-func (t *table) find(slot, gen uint32) *Conn {
-	if slot >= t.used {
-		return nil
-	}
-	if c := t.pages[slot/512][slot%512]; c != nil && c.gen == gen {
-		return c
-	}
-	return nil
-}
-
-func (t *table) each(f func(*Conn)) {
-	for _, page := range t.pages {
-		for _, c := range page {
-			if c != nil {
-				f(c)
-			}
-		}
-	}
 }

@@ -31,7 +31,7 @@ func (p *poller) wait(l *Loop, d time.Duration) {
 		if d != 0 && l.mayOfferCPU() {
 			p.ep.offerCPU()
 		}
-		d = p.keepProcessor(l.now, d)
+		d = p.keepProcessor(l.now, l.took, d)
 	case p.shareProcessor(l.now, d):
 		return
 	}

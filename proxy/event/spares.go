@@ -115,7 +115,7 @@ func (l *Loop) redial(kind flags, remote netip.AddrPort) (c *Conn, ok bool) {
 
 func (l *Loop) discard(p spare) {
 	sysClose(p.fd)
-	l.conns.free = append(l.conns.free, p.slot)
+	l.conns.freeSlot(p.slot)
 }
 
 // shrinkSpares closes the sockets that were not needed since the last look.

@@ -18,6 +18,9 @@ const (
 	idleAfter = 250 * time.Millisecond
 	// timeSlice is how long a loop with a backlog keeps its processor when there is no spare one.
 	timeSlice = 8 * time.Millisecond
+	// heavyRound is a round after which the loop goes on with whichever processor is free first. With goyield it would wait
+	// for all goroutines that the round has woken, and a processor that only helps the collector would not take it over.
+	heavyRound = time.Millisecond
 	// connectGrace is how long a loop does not offer its CPU after a new connection.
 	connectGrace = 10 * time.Millisecond
 )
@@ -29,13 +32,16 @@ const (
 func goyield()
 
 // keepProcessor prepares a wait of d while there are spare processors. It returns how long the loop may wait.
-func (p *poller) keepProcessor(now time.Time, d time.Duration) time.Duration {
+func (p *poller) keepProcessor(now time.Time, lastRound, d time.Duration) time.Duration {
 	if p.ep.busy() {
 		p.lastEvent = now
 	}
 	if now.Sub(p.yielded) > yieldEvery {
-		p.yielded = now
-		goyield()
+		if p.yielded = now; lastRound < heavyRound {
+			goyield()
+		} else {
+			runtime.Gosched()
+		}
 	}
 	if (d < 0 || d > shortWait) && now.Sub(p.lastEvent) < idleAfter {
 		return shortWait

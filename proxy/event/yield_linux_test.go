@@ -23,7 +23,7 @@ func TestWaitsAreShortOnlyWithTraffic(t *testing.T) {
 		{"an idle loop sleeps again", idleAfter / 2, 0, forever, forever},
 	} {
 		now, p.ep.last = now.Add(step.after), step.events
-		if got := p.keepProcessor(now, step.asked); got != step.want {
+		if got := p.keepProcessor(now, 0, step.asked); got != step.want {
 			t.Errorf("%s: waits %v, want %v", step.name, got, step.want)
 		}
 	}
