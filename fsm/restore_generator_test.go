@@ -399,7 +399,7 @@ func (o operator) makeNoteSharedTopic() Command {
 			})
 			note.Settled, note.Writes = []string{"groups/1"}, SharedWrites{{
 				Topic: fmt.Sprint("groups/", len(legs)), Origin: leg, Micros: 1, Sum: 2, Deletes: true,
-				Misses: []SharedMiss{{Leg: leg, Former: 3, Unheard: true}},
+				Misses: []SharedMiss{{Leg: leg, Former: 3, Unheard: true, Wins: true}},
 			}}
 		}
 	}

@@ -26,6 +26,8 @@ type SharedMiss struct {
 	Leg     Leg    `cbor:"1,keyasint"`
 	Former  uint32 `cbor:"2,keyasint,omitempty"` // checksum of the value that it has instead; 0 if that is unknown
 	Unheard bool   `cbor:"3,keyasint,omitempty"` // the topic's device had its session there, so it has missed the message too
+	// Wins says that Former proves nothing, and the message counts as newer than any value there, as it does against a queued one.
+	Wins bool `cbor:"4,keyasint,omitempty"`
 }
 
 // Size is at least the length of the encoded write. It is 0 for nil.
@@ -33,7 +35,7 @@ func (w *SharedWrite) Size() int {
 	if w == nil {
 		return 0
 	}
-	return 64 + len(w.Topic) + 24*len(w.Misses)
+	return 64 + len(w.Topic) + 32*len(w.Misses)
 }
 
 // Valid reports whether the tables can store the write.

@@ -41,7 +41,7 @@ func TestFullListOfSharedWritesRestores(t *testing.T) {
 	w, far := newSharingWorld(t), Leg{math.MaxUint32, math.MaxUint32}
 	w.must(shareTopic("#"))
 	makeWrite := func(i int) *SharedWrite {
-		return &SharedWrite{fmt.Sprintf("%0168d", i), far, math.MaxInt64, math.MaxUint32, true, []SharedMiss{{far, math.MaxUint32, true}}}
+		return &SharedWrite{fmt.Sprintf("%0160d", i), far, math.MaxInt64, math.MaxUint32, true, []SharedMiss{{far, math.MaxUint32, true, true}}}
 	}
 	var all SharedWrites
 	for i := range MaxSharedWritesBytes / makeWrite(0).Size() {

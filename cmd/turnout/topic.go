@@ -38,27 +38,30 @@ burst, and watches an empty listing for two minutes. Retained values can still d
     One broker delivers that value twice, EMQX up to ten seconds later. Writes count as simultaneous while no gateway
     copies the topic, and then raise the alarm shared_topic_loss.
   - A value that crossed while a broker was disconnected wins over one from that broker's queue, such as a will, with the
-    alarm shared_topic_loss. Subscribers get the queued one, and then the winner again if it has at most 512 bytes.
-    The queued one wins if the topic has changed gateways since, or if the broker only stood still.
+    alarm shared_topic_loss. Subscribers get the queued one, and then the winner again if it has at most 512 bytes
+    and the topic has not changed gateways since. The queued one wins if the broker only stood still.
   - While a connected device is carried, a value on its will's topic does not cross from the old broker if the new one
     has had a value there. That keeps a late will from replacing "online", and raises the same alarm.
-  - A broker catches up on deletions that it missed, unless another gateway had copied them.
+  - A broker catches up on the values and deletions that it missed. They can replace a value that a client wrote there
+    with QoS 0 before the gateway was back.
   - A deletion that no gateway saw does not cross. The value can come back, as when you share the topic again.
   - Values on the topics of known devices are not filled in; they follow with --carry-sessions. The publisher's broker
     keeps its value even after a newer one from elsewhere, and a device that moves there without carrying finds it.
     A deletion goes to the device's broker, and then to all others except those where its session waits for a carry.
   - If a carry copies a value whose successor had not reached the old broker, the gateway sends the successor again.
-    If it was published at the new broker and the old one missed it, the device may get it only by subscribing again.
-    It is then lost if it has over 512 bytes or an expiry, or if the topic has changed gateways since.
+    A carried device gets a value that its old broker missed when it arrives, and again after its old queue.
   - After a loss at either broker, a carry can take a publisher's leftover for newer than a value that has changed and
     changed back.
 
 If a broker refuses a retained value or a deletion, the gateway sends the present one again, to that broker only. It
-does the same for values of known devices that a broker has missed in an outage. The pause grows from two seconds to a
-minute, or to four times the length of an attempt. It remembers 100,000 topics for each broker. When the topic changes
-gateways, refused deletions and values of known devices are forgotten. A broker reports no refusal with QoS 0 or MQTT
-3.1.1, so such a value waits for the next comparison. A value that a client wrote at that broker, and that the gateway
-did not see, stays as a conflict.
+does the same for deletions and values of known devices that a broker has missed in an outage. The pause grows from two
+seconds to a minute, or to four times the length of an attempt. It remembers 100,000 topics for each broker. A broker
+reports no refusal with QoS 0 or MQTT 3.1.1, so such a value waits for the next comparison. A value that a client wrote
+at a refusing broker, and that the gateway did not see, stays as a conflict.
+
+The gateways replicate the topics and checksums of those values, and of all that cross during an outage, so that the next
+one can go on. Each shared filter has 4 MiB for that, or about 33,000 topics of 30 bytes. Beyond that, the next gateway
+raises shared_topic_loss. A gateway that fails forgets its last second, and any gateway the time without a quorum.
 
 "turnout topic show" warns of conflicts, refused values and missed deletions.`
 	return c

@@ -33,10 +33,14 @@ func (sh *Share) restoreOverwritten(carried *crossing) {
 
 // noteMissedWrite schedules a retry for a member that was away.
 func (sh *Share) noteMissedWrite(l *leg, c *crossing) {
-	topic := string(c.Topic)
-	sh.members[l].refused.put(topic, refusedValue{
+	topic, r := string(c.Topic), &sh.members[l].refused
+	wins := c.cleansUp && l != c.home || sh.written[topic].former == 0 // a publisher's leftover can have any age
+	if earlier, known := r.topics[topic]; known {
+		wins = earlier.wins
+	}
+	r.put(topic, refusedValue{
 		origin: c.origin, sent: c.mark.sent, sum: crc32.ChecksumIEEE(c.Payload), former: sh.written[topic].former,
-		deletes: len(c.Payload) == 0, unheard: l.serves(sh.findSession(topic).At),
+		deletes: len(c.Payload) == 0, unheard: l.serves(sh.findSession(topic).At), wins: wins,
 	})
 	if last := sh.written[string(c.Topic)]; last.number == c.number {
 		last.missed = true
@@ -72,7 +76,9 @@ func (sh *Share) followDevices(from *leg) {
 			continue
 		}
 		if v.passedTo = nil; to != nil {
-			sh.members[to].refused.put(topic, v)
+			passed := v
+			passed.wins = v.wins || sh.members[to].left.Before(v.sent) // no outage since has hidden a write there
+			sh.members[to].refused.put(topic, passed)
 		}
 		if v.unheard = !isCarried; v.unheard {
 			v.passedTo = to
@@ -105,7 +111,7 @@ func (sh *Share) deleteElsewhere(m *message) {
 	for _, place := range sh.listWaitingSessions(opts.Tables.Topology(), opts.Router.DeviceKey(string(m.Topic))) {
 		skip = append(skip, sh.findLeg(place))
 	}
-	m.crossing.cleansUp = true
+	m.crossing.cleansUp, m.crossing.home = true, m.target
 	sh.spread(m.crossing, m.takenBy, skip)
 }
 

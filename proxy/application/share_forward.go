@@ -34,6 +34,7 @@ type crossing struct {
 	protected      bool // only that lane uses it; see Share.protectAtOrigin
 	cleansUp       bool // its remaining copies only delete leftovers; see Share.deleteElsewhere
 	unheard        bool // it is the retry of a message that its device has missed
+	home           *leg // with cleansUp, the member of its device
 	parked         bool // it has no copies yet; see loopWatch
 	released       bool // the origin has its acknowledgement
 }

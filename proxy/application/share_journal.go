@@ -97,7 +97,7 @@ func (sh *Share) describeWrite(topic string, stored *fsm.SharedWrite) (w *fsm.Sh
 		if v.sent.UnixMicro() > w.Micros {
 			w.Origin, w.Micros, w.Sum, w.Deletes = v.origin.place, v.sent.UnixMicro(), v.sum, v.deletes
 		}
-		w.Misses = append(w.Misses, fsm.SharedMiss{Leg: l.place, Former: v.former, Unheard: v.unheard})
+		w.Misses = append(w.Misses, fsm.SharedMiss{Leg: l.place, Former: v.former, Unheard: v.unheard, Wins: v.wins})
 	}
 	if w != nil {
 		if stored != nil && stored.Micros == w.Micros && stored.Sum == w.Sum && slices.Equal(stored.Misses, w.Misses) {
@@ -194,7 +194,8 @@ func (sh *Share) readJournal() {
 		for _, miss := range w.Misses {
 			if m := sh.members[sh.findLeg(miss.Leg)]; m != nil {
 				m.refused.put(w.Topic, refusedValue{
-					origin: origin, sent: at, sum: w.Sum, former: miss.Former, deletes: w.Deletes, unheard: miss.Unheard, inherited: true,
+					origin: origin, sent: at, sum: w.Sum, deletes: w.Deletes, inherited: true,
+					former: miss.Former, unheard: miss.Unheard, wins: miss.Wins,
 				})
 			}
 		}

@@ -134,3 +134,20 @@ func TestNextGatewayKnowsThatAQueuedWillIsOlder(t *testing.T) {
 		wantText(t, findMember(w.share, "west").Loss, "counts as newer")
 	})
 }
+
+func TestMissedDeletionRemovesAValueFromBeforeTheGateway(t *testing.T) {
+	for seen, want := range map[bool]string{false: "", true: "unseen"} {
+		runRefusals(t, func(t *testing.T, w *refusalWorld) {
+			const topic = "devices/w/note"
+			if seen { // then another value must be newer
+				w.west.write(topic, "seen", 1)
+			}
+			w.west.locked(func() { w.west.values[topic] = *makeNote(1, "w", "unseen") })
+			w.beginOutage()
+			w.east.write(topic, "", 1)
+			w.changeGateway()
+			w.endOutage()
+			w.west.locked(func() { wantEqual(t, "stored", string(w.west.values[topic].Payload), want) })
+		})
+	}
+}

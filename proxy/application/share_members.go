@@ -119,6 +119,7 @@ func (sh *Share) noteLink(k *link) {
 	m.doubted, m.partial, m.onlyReceives = true, false, k.version != mqtt.V5
 	if m.setbacks++; m.joined && !k.sessionPresent {
 		m.Filled, m.emptied = false, true
+		m.refused.doubtAll()
 		if k.version == mqtt.V5 {
 			sh.noteLoss(m, "had lost the gateway's session, so messages that were published there meanwhile did not cross")
 		}

@@ -47,14 +47,14 @@ type refusedValues struct {
 
 // refusedValue identifies the latest retained message on a topic.
 type refusedValue struct {
-	origin    *leg
-	sent      time.Time
-	sum       uint32 // of the payload
-	former    uint32 // sum of the value that the member had before its first refusal
-	deletes   bool
-	unheard   bool // see [fsm.SharedMiss]
-	inherited bool // from a gateway that may have copied a newer value after its last note
-	passedTo  *leg // the member to which the device has gone; see followDevices
+	origin        *leg
+	sent          time.Time
+	sum           uint32 // of the payload
+	former        uint32 // sum of the value that the member had before its first refusal
+	deletes       bool
+	unheard, wins bool // see [fsm.SharedMiss]
+	inherited     bool // from a gateway that may have copied a newer value after its last note
+	passedTo      *leg // the member to which the device has gone; see followDevices
 }
 
 // mayBeOlderThan reports whether a client may have written a value at the member since. Access rules that refuse the
@@ -88,6 +88,14 @@ func (r *refusedValues) put(topic string, v refusedValue) {
 	if known || len(r.topics) < maxMissedTopics {
 		r.topics[topic] = v
 		r.journal.noteChange(topic)
+	}
+}
+
+// doubtAll follows the loss of the gateway's session, which would have shown newer values.
+func (r *refusedValues) doubtAll() {
+	for topic, v := range r.topics {
+		v.wins = false
+		r.put(topic, v)
 	}
 }
 
@@ -208,7 +216,7 @@ func (sh *Share) fetchRefused(
 				found = append(found, repeat)
 			}
 		case v.inherited && own[topic].copied.After(v.sent):
-		case v.mayBeOlderThan(own[topic]):
+		case !v.wins && v.mayBeOlderThan(own[topic]):
 			sh.members[l].noteUndecided(topic)
 		case v.deletes: // no listing proves a deletion, because access rules can hide the value too
 			found = append(found, packet.Publish{Topic: []byte(topic), Retain: true})
