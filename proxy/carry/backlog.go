@@ -24,10 +24,11 @@ type backlog struct {
 	ping     int // number of the PINGREQ of the current round; 0: there is none
 	received int // layer.received when the round began
 
-	// owed says that shared topics may still add older messages, as they do just after an outage of the target.
-	owed    bool
-	asking  bool // the ledger, about that
-	askedAt time.Time
+	// owed says that gateways may still add older messages, as they do just after an outage of the target or an older source.
+	owed      bool
+	asking    bool // the ledger, about that
+	askedAt   time.Time
+	confirmed bool // all gateways have said that they keep none
 }
 
 // findBacklog puts the target before the sources that the device reached after it.
@@ -40,7 +41,8 @@ func (t *transfer) findBacklog(left []fsm.LeftPlace) {
 		switch {
 		case !l.Outcome.Waiting():
 		case t.carrier.tables.Topology().SharesSessions(l.Place, t.arrival.At):
-			owed := !l.Crossed && len(t.carrier.tables.Topology().SharedTopics) > 0
+			owed := !l.Crossed && len(t.carrier.tables.Topology().SharedTopics) > 0 ||
+				slices.ContainsFunc(t.sources[:older], func(s *source) bool { return s.wasDown })
 			t.backlog = backlog{flowing: true, older: older, owed: owed}
 			t.layer.order = append(slices.Clone(t.layer.feeds[:older]), &t.layer.target)
 			t.forgetMarker(l)
@@ -85,9 +87,19 @@ func (t *transfer) askForCrossing() {
 		err := ledger.ConfirmSwitch(t.ctx, change)
 		t.loop.Post(func() {
 			b.asking, b.owed = false, errors.Is(err, fsm.ErrMessagesKept)
+			if b.confirmed = err == nil; b.confirmed && b.flowing {
+				for _, s := range t.sources[:b.older] { // an earlier round may have missed the last of them
+					s.proof.caughtUp, s.proof.quiet = false, false
+				}
+			}
 			t.advance()
 		})
 	})
+}
+
+// isConfirmed reports whether no gateway keeps messages for the sources. A backlog delays the switch, which usually shows that.
+func (t *transfer) isConfirmed() bool {
+	return t.isSwitched() || t.backlog.flowing && t.backlog.confirmed
 }
 
 // isBacklogSettled reports whether the tables have learned since the CONNECT that the earlier session waits no longer.

@@ -74,3 +74,24 @@ func TestBacklogWaitsForSharedMessages(t *testing.T) {
 		device.expect(w.message(0, 0, "first"), w.message(0, 0, "second"))
 	}
 }
+
+// No switch comes before the backlog, so a device with short connections would wait for west for ever.
+func TestBacklogFollowsABrokerThatWasDown(t *testing.T) {
+	w := newWorld(t, mqtt.V5, 1)
+	w.carrier.timing.pause = soon
+	w.Note(fsm.SessionChange{Owner: pump, At: w.place("east"), Connect: true, Left: w.place("west"), Outcome: fsm.CarryUnreachable}, nil)
+	w.Note(fsm.SessionChange{Owner: pump, At: w.place("north"), Connect: true}, nil)
+	w.kept.Store(true)
+	device, east := w.arrive("east", true)
+	east.send(w.message(0, 0, "second"))
+	west := w.resume("west")
+	west.send(w.connack(true, 0))
+	w.resume("north").send(w.connack(true, 0))
+	east.grant(1)
+	device.expect(w.connack(true, 0))
+	w.awaitProof("an empty queue", func(p *proof) bool { return p.caughtUp })
+	device.expectNothing()
+	west.send(w.message(0, 0, "first"))
+	w.kept.Store(false)
+	device.expect(w.message(0, 0, "first"), w.message(0, 0, "second"))
+}

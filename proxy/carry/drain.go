@@ -55,7 +55,7 @@ func (s *source) isWorthWaitingFor() bool {
 		return !t.hasPassed(waits.outage, s.outage)
 	case s.state != draining:
 		return false
-	case s.awaitsKept(), (s.retried || s.wasDown) && !t.isSwitched() && !t.hasPassed(waits.slow, s.since):
+	case s.awaitsKept(), (s.retried || s.wasDown) && !t.isConfirmed() && !t.hasPassed(waits.slow, s.since):
 		return true // the gateways get their time to confirm anew, because they may have kept messages for it
 	case s.proof.drained && !s.proof.lagsBehind():
 		return false
