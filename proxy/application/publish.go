@@ -173,7 +173,9 @@ func (s *session) concludeAttempt(q *lane, n int) (again bool) {
 		case i < n:
 			s.finishMessage(m)
 		case last.reason == reasonUnavailable && isOverdue(m):
-			m.failure = last
+			if m.failure = last; m.target == nil && s.share != nil {
+				m.target = q.messages[n-1].target // the miss counts for that member
+			}
 			s.finishMessage(m)
 		}
 	}

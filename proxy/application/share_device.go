@@ -40,6 +40,13 @@ func (sh *Share) aimAtDevice(key fsm.DeviceKey, m *message, places []fsm.Leg) (l
 			places = append(slices.Clip(places), l.place)
 		}
 	}
+	if m.QoS > 0 && m.Retain && c.retryFor == nil && !slices.Contains(places, c.origin.place) {
+		// The next value may come from the new place, and its copy for the former session must not overtake this one.
+		former, needed := sh.findFormerPlace(t, key, c)
+		if l := sh.findLeg(former); needed && l != nil && l.link != nil && !sh.members[l].late && !slices.Contains(places, former) {
+			places = append(slices.Clip(places), former)
+		}
+	}
 	if repeats {
 		if m.Retain {
 			c.rivalled = time.Now() // a newer value that is just on its way must follow the repeat

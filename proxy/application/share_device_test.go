@@ -177,3 +177,13 @@ func TestTopicStaysUntilTheTablesKnowOfASkippedCopy(t *testing.T) {
 		wantEqual(t, "stays after the write", sh.MustStay(), false)
 	})
 }
+
+func TestFormerSessionGetsTheValuesOfAllWriters(t *testing.T) {
+	runRefusals(t, func(t *testing.T, w *refusalWorld) {
+		w.west.allow()
+		w.carryToEast("e")
+		w.north.write("devices/e/note", "first", 1)
+		w.east.write("devices/e/note", "second", 1)
+		w.west.locked(func() { wantEqual(t, "heard", w.west.heard, "first;second;") })
+	})
+}

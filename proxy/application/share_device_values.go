@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/application/packet"
 )
 
 // A carry copies a device's retained values from its old broker. It knows of newer ones only from the journal, so the
@@ -31,17 +32,53 @@ func (sh *Share) restoreOverwritten(carried *crossing) {
 	}
 }
 
-// noteMissedWrite schedules a retry for a member that was away.
-func (sh *Share) noteMissedWrite(l *leg, c *crossing) {
-	topic, r := string(c.Topic), &sh.members[l].refused
-	wins := c.cleansUp && l != c.home || sh.written[topic].former == 0 // a publisher's leftover can have any age
-	if earlier, known := r.topics[topic]; known {
-		wins = earlier.wins
+// describeMiss returns the retry of a value for a member that is away.
+func (sh *Share) describeMiss(l *leg, c *crossing) refusedValue {
+	topic := string(c.Topic)
+	v := refusedValue{
+		origin: c.origin, sent: c.mark.sent, sum: crc32.ChecksumIEEE(c.Payload), deletes: len(c.Payload) == 0,
+		unheard: l.serves(sh.findSession(topic).At),
 	}
-	r.put(topic, refusedValue{
-		origin: c.origin, sent: c.mark.sent, sum: crc32.ChecksumIEEE(c.Payload), former: sh.written[topic].former,
-		deletes: len(c.Payload) == 0, unheard: l.serves(sh.findSession(topic).At), wins: wins,
-	})
+	if last := sh.written[topic]; last.number == c.number {
+		v.former = last.former
+	}
+	v.wins = v.former == 0 || c.cleansUp && l != c.home // a publisher's leftover can have any age
+	if earlier, known := sh.members[l].refused.topics[topic]; known {
+		v.former, v.wins = earlier.former, earlier.wins
+	}
+	return v
+}
+
+// planRepeat lets a delivered value follow the queue that its device has left at an absent member. See followDevices.
+func (sh *Share) planRepeat(m *message) {
+	c, tables := m.crossing, sh.srv.opts.Tables
+	if !m.Retain || !sh.journal.inUse || m.fixed || m.replaced || c.retryFor != nil {
+		return
+	}
+	t, topic := tables.Topology(), string(c.Topic)
+	for _, place := range sh.listWaitingSessions(t, c.device) {
+		l := sh.findLeg(place)
+		if from := sh.members[l]; from == nil || from.AwayMicros == 0 || l == c.origin || slices.Contains(m.takenBy, l) {
+			continue
+		}
+		filters, complete := tables.Subscriptions(fsm.SessionOwner{Key: c.device, ClientID: string(c.device)})
+		if !complete || slices.ContainsFunc(filters, func(s fsm.Subscription) bool { return packet.Matches(s.Filter, topic) }) {
+			v := sh.describeMiss(l, c)
+			v.unheard, v.passedTo = true, sh.findLegAt(t, sh.findSession(topic).At)
+			sh.members[l].refused.put(topic, v)
+		}
+	}
+}
+
+func (sh *Share) findLegAt(t *fsm.Topology, at fsm.Place) *leg {
+	if c := t.ClusterByID(at.Cluster); c != nil {
+		return sh.findLeg(c.LegOf(at.Node))
+	}
+	return nil
+}
+
+func (sh *Share) noteMissedWrite(l *leg, c *crossing) {
+	sh.members[l].refused.put(string(c.Topic), sh.describeMiss(l, c))
 	if last := sh.written[string(c.Topic)]; last.number == c.number {
 		last.missed = true
 		sh.written[string(c.Topic)] = last
@@ -64,9 +101,9 @@ func (sh *Share) followDevices(from *leg) {
 			continue
 		}
 		stored := sh.findSession(topic)
-		var to *leg
-		if c := t.ClusterByID(stored.At.Cluster); c != nil && c.LegOf(stored.At.Node) != from.place {
-			to = sh.findLeg(c.LegOf(stored.At.Node))
+		to := sh.findLegAt(t, stored.At)
+		if to == from {
+			to = nil
 		}
 		isCarried := to != nil && !slices.ContainsFunc(stored.Left, func(left fsm.LeftPlace) bool {
 			return from.serves(left.Place) &&

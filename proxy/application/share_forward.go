@@ -29,14 +29,14 @@ type crossing struct {
 	number         uint64
 	cost           int
 	copies         []*message
-	open           int  // unfinished copies
-	toDevice       bool // it goes through the lane of a device
-	protected      bool // only that lane uses it; see Share.protectAtOrigin
-	cleansUp       bool // its remaining copies only delete leftovers; see Share.deleteElsewhere
-	unheard        bool // it is the retry of a message that its device has missed
-	home           *leg // with cleansUp, the member of its device
-	parked         bool // it has no copies yet; see loopWatch
-	released       bool // the origin has its acknowledgement
+	open           int           // unfinished copies
+	device         fsm.DeviceKey // through whose lane it goes, if any
+	protected      bool          // only that lane uses it; see Share.protectAtOrigin
+	cleansUp       bool          // its remaining copies only delete leftovers; see Share.deleteElsewhere
+	unheard        bool          // it is the retry of a message that its device has missed
+	home           *leg          // with cleansUp, the member of its device
+	parked         bool          // it has no copies yet; see loopWatch
+	released       bool          // the origin has its acknowledgement
 }
 
 func (c *crossing) isFinished() bool { return c.open == 0 && !c.parked }
@@ -113,7 +113,7 @@ func (sh *Share) addCrossing(c *crossing) {
 
 func (sh *Share) dispatch(c *crossing) {
 	if key := sh.srv.opts.Router.DeviceKey(string(c.Topic)); key != "" {
-		c.toDevice = true
+		c.device = key
 		sh.addCopy(c, key, nil, c.mark)
 	} else {
 		sh.spread(c, nil, nil)
@@ -184,7 +184,7 @@ func (sh *Share) addCopy(c *crossing, lane fsm.DeviceKey, target *leg, with mark
 	if m.fixed && m.Retain {
 		sh.members[target].values[string(m.Topic)] = m
 	}
-	if m.fixed && c.toDevice {
+	if m.fixed && c.device != "" {
 		sh.members[target].ahead[string(m.Topic)] = m
 	}
 	sh.enterLane(lane, m)
@@ -289,6 +289,7 @@ func (sh *Share) finishCopy(m *message) {
 	c.open--
 	switch {
 	case m.failure.reason == "":
+		sh.planRepeat(m)
 	case c.retryFor != nil: // the first refusal has counted as a miss
 		if m.failure.reason == reasonUnavailable {
 			sh.noteRefusedCopy(c.retryFor, m)
@@ -298,15 +299,23 @@ func (sh *Share) finishCopy(m *message) {
 	default:
 		sh.noteMiss(m.target, c, m.failure)
 	}
-	if c.released && c.open == 0 {
+	if sh.journalHeld(c); c.released && c.open == 0 {
 		sh.lateBytes -= c.cost
 	}
 	sh.review(c)
 }
 
+// findAwaited returns the member for which a copy waits, or nil. A device's lane routes only its first copies.
+func (sh *Share) findAwaited(m *message) *leg {
+	if m.target != nil || m.finished || m.replaced {
+		return m.target
+	}
+	return sh.outbound.lanes[m.crossing.device].messages[0].target
+}
+
 func (sh *Share) waitsOnlyForLate(c *crossing) bool {
 	return !slices.ContainsFunc(c.copies, func(m *message) bool {
-		to := sh.members[m.target]
+		to := sh.members[sh.findAwaited(m)]
 		return !m.finished && !m.replaced && (to == nil || !to.late)
 	})
 }
@@ -321,6 +330,7 @@ func (sh *Share) review(c *crossing) {
 		c.origin.unacked--
 		if sh.heldBytes -= c.cost; !c.isFinished() {
 			sh.lateBytes += c.cost
+			sh.journalHeld(c)
 		}
 	}
 	if c.isFinished() {

@@ -21,7 +21,7 @@ type holdNotice struct {
 func (sh *Share) announceHold(c *crossing) bool {
 	announced := true
 	for _, m := range c.copies {
-		to := sh.members[m.target]
+		to := sh.members[sh.findAwaited(m)]
 		if to == nil || m.finished || m.QoS == 0 {
 			continue
 		}
@@ -54,7 +54,7 @@ func (sh *Share) countHeld() map[*leg]uint64 {
 	for _, c := range sh.crossings.items[sh.crossings.head:] {
 		for _, m := range c.copies {
 			if c.released && !m.finished {
-				held[m.target]++
+				held[sh.findAwaited(m)]++
 			}
 		}
 	}

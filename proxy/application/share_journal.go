@@ -10,7 +10,7 @@ import (
 
 // An outage can outlast the gateway that carries the topic. So the tables describe the retained messages that cross while a
 // member is away, and those that a member still lacks. The next gateway reads them into Share.written and member.refused.
-// This file needs the session's lock.
+// Except for NeedsTables, this file needs the session's lock.
 
 // maxJournalNote bounds the changes in one Raft entry. It leaves room for the members and one more topic.
 const maxJournalNote = fsm.MaxCommandBytes / 2
@@ -58,6 +58,22 @@ func (sh *Share) journalValue(topic string) {
 	}
 }
 
+// journalHeld follows a value that its origin would not send to the next gateway.
+func (sh *Share) journalHeld(c *crossing) {
+	if c.Retain && c.released {
+		sh.journal.noteChange(string(c.Topic))
+	}
+}
+
+// findHeld returns the latest value on a topic if this gateway holds it for a member, and otherwise nil.
+func (sh *Share) findHeld(topic string, l *leg) *crossing {
+	c := sh.findUnfinished(sh.written[topic].number)
+	if c == nil || !c.released || !slices.ContainsFunc(c.copies, func(m *message) bool { return !m.finished && sh.findAwaited(m) == l }) {
+		return nil
+	}
+	return c
+}
+
 // watchAbsence notes when a member's outage begins, and when the gateway has fetched the queue from that time.
 func (sh *Share) watchAbsence(l *leg, m *member) {
 	switch k := l.link; {
@@ -68,7 +84,7 @@ func (sh *Share) watchAbsence(l *leg, m *member) {
 				sh.journal.noteChange(topic)
 			}
 		}
-	case m.AwayMicros != 0 && k != nil && (k.probe.proofs > 0 || time.Since(k.began) > sh.srv.timers.hold):
+	case m.AwayMicros != 0 && k != nil && (l.subscribed && (k.probe.proofs > 0 || !k.sessionPresent) || time.Since(k.began) > sh.srv.timers.hold):
 		m.AwayMicros = 0
 		notify(sh.saveNow)
 	}
@@ -88,7 +104,9 @@ func (sh *Share) findAbsence(micros int64) (start int64) {
 func (sh *Share) describeWrite(topic string, stored *fsm.SharedWrite) (w *fsm.SharedWrite) {
 	for _, l := range sh.legs {
 		v, lacks := sh.members[l].refused.topics[topic]
-		if !lacks || sh.isReplaced(topic, v) {
+		if held := sh.findHeld(topic, l); held != nil {
+			v = sh.describeMiss(l, held)
+		} else if !lacks || sh.isReplaced(topic, v) {
 			continue
 		}
 		if w == nil {
@@ -200,4 +218,11 @@ func (sh *Share) readJournal() {
 			}
 		}
 	}
+}
+
+// NeedsTables reports whether the Share may miss retained values now, which only its notes would pass to the next gateway.
+func (sh *Share) NeedsTables() bool {
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	return len(sh.written) > 0 && slices.ContainsFunc(sh.legs, func(l *leg) bool { return sh.members[l].late || sh.members[l].needsJournal() })
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
 func (w *refusalWorld) beginOutage() {
@@ -150,4 +151,47 @@ func TestMissedDeletionRemovesAValueFromBeforeTheGateway(t *testing.T) {
 			w.west.locked(func() { wantEqual(t, "stored", string(w.west.values[topic].Payload), want) })
 		})
 	}
+}
+
+// Each topic is a batch of its own, so all but the first wait without a route.
+func TestCopiesBehindAStuckOneCountForItsMember(t *testing.T) {
+	runShare(t, "#", func(t *testing.T, w *world, sh *Share, _ *broker) {
+		const values = 2 * smallestWindow
+		for id := range uint16(values) {
+			w.east.link().send(makeNote(id+1, fmt.Sprint("w/", id), "new"))
+		}
+		pass(5 * time.Second)
+		for id := range uint16(smallestWindow) { // or east could send nothing for north
+			w.east.link().expectAck(mqtt.PUBACK, id+1, 0)
+		}
+		wantEqual(t, "held values are recorded", len(w.Topology().SharedTopic("#").Writes) >= smallestWindow, true)
+		wantEqual(t, "needs the tables", sh.NeedsTables(), true)
+		pass(20 * time.Second)
+		wantEqual(t, "missed", findMember(sh, "west").Missed, values)
+	})
+}
+
+func TestValueComesAgainAfterAnOlderQueue(t *testing.T) {
+	runRefusals(t, func(t *testing.T, w *refusalWorld) {
+		from := w.carryThrough("w", "west").At
+		w.beginOutage()
+		arrival := w.carryThrough("w", "east")
+		w.north.write("devices/w/note", "new", 1)
+		w.endOutage()
+		w.east.locked(func() { wantEqual(t, "heard", w.east.heard, "new;") })
+		w.Write(&fsm.NoteSessions{Changes: []fsm.SessionChange{{Owner: arrival.Owner, Left: from, Outcome: fsm.CarryDone}}})
+		pass(time.Minute)
+		w.east.locked(func() { wantEqual(t, "heard after the carry", w.east.heard, "new;new;") })
+	})
+}
+
+func TestExpiredSuccessorLeavesAWarning(t *testing.T) {
+	runRefusals(t, func(t *testing.T, w *refusalWorld) {
+		w.west.write("devices/w/note", "old", 1)
+		w.beginOutage()
+		w.east.write("devices/w/note", "new", 1)
+		w.east.locked(func() { clear(w.east.values) })
+		w.endOutage()
+		wantText(t, findMember(w.share, "west").Warning, "devices/w/note")
+	})
 }

@@ -247,5 +247,10 @@ func (sh *Share) fetchRefused(
 			}
 		}
 	}
+	for topic := range missing {
+		if m := sh.members[l]; m != nil && postponed == nil && len(own[topic].Payload) > 0 && !sh.touched[topic] {
+			m.noteUndecided(topic) // its successor has expired, or access rules hide it
+		}
+	}
 	return found, postponed
 }

@@ -132,6 +132,7 @@ func (c *Carrier) awaitHeldCopies(ctx context.Context) {
 // for it, because brokers queue no QoS 0 messages meanwhile. Call it while peers can still reach this process, before Pause.
 func (c *Carrier) HandOver(ctx context.Context) {
 	c.awaitHeldCopies(ctx)
+	defer c.closeWhileTablesWork()
 	if len(c.listShares()) == 0 || len(c.listAlive(c.Tables.Topology())) < 2 {
 		return
 	}
@@ -141,6 +142,18 @@ func (c *Carrier) HandOver(ctx context.Context) {
 	for ctx.Err() == nil && len(c.listShares()) > 0 {
 		sleep.For(ctx, checkInterval/10)
 	}
+}
+
+// closeWhileTablesWork ends the topics whose last note matters. In an upgrade, this process can write none by the time of Pause.
+func (c *Carrier) closeWhileTablesWork() {
+	var all sync.WaitGroup
+	for id, share := range c.listShares() {
+		if share.NeedsTables() {
+			c.leaving.Store(true)
+			all.Go(func() { c.closeShare(id) })
+		}
+	}
+	all.Wait()
 }
 
 // Pause ends the topics here, and returns when this gateway carries none.
