@@ -78,6 +78,7 @@ type Gateway struct {
 	metrics     *Metrics
 	views       *views
 	newBrokers  newBrokers
+	returning   returningBrokers
 	health      *health.Tracker
 	retries     *budget.Retries
 	admission   *budget.Admission
@@ -274,6 +275,7 @@ func (g *Gateway) viewChanged() func(*route.View) {
 		g.admission.Update(time.Now(), v.Topology)
 		g.newDevices.Update(time.Now(), v.Topology)
 		g.newBrokers.followTopology(time.Now(), v.Topology, g.caughtUp())
+		g.returning.followTopology(v.Topology)
 		for name, id := range known {
 			if c := v.Topology.Cluster(name); c == nil || c.ID != id {
 				g.metrics.attempts.DeletePartialMatch(prometheus.Labels{"cluster": string(name)})

@@ -28,7 +28,7 @@ const (
 	stageConnect                  // reading the CONNECT
 	stageAttempt                  // trying nodes; what the device sends is held
 	stageAuth                     // passing enhanced authentication between device and node
-	stageRecord                   // a node accepted the device; the CONNACK waits until the device's place is recorded
+	stageRecord                   // a node accepted the device; the CONNACK waits for the record of its place, or for shared topics
 	stageLinger                   // the last packet is sent; reading on for a moment so that it arrives
 	stageDone                     // counted and closed, or handed to the relay
 )
@@ -258,7 +258,8 @@ func (p *pendingConn) poster() func(f func()) {
 // abandon ends the connection because the gateway is closing.
 func (p *pendingConn) abandon() {
 	if p.stage == stageRecord {
-		p.handOver() // a session, which is closed like the others
+		p.deadline = p.ls.loop.Now() // see awaitSharedTopics
+		p.handOver()                 // a session, which is closed like the others
 		return
 	}
 	p.abandonAttempt(attemptAbandoned)

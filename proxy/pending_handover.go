@@ -12,7 +12,7 @@ import (
 
 // handOver turns the connection into a session after a successful CONNACK. From Adopt on, the relay owns both connections and closes them.
 func (p *pendingConn) handOver() {
-	if p.stage != stageRecord && p.adoptAssignedID() {
+	if p.stage != stageRecord && p.adoptAssignedID() || p.awaitSharedTopics() {
 		return
 	}
 	g, u := p.g, p.attempt

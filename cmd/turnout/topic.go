@@ -42,14 +42,16 @@ burst, and watches an empty listing for two minutes. Retained values can still d
     and the topic has not changed gateways since. The queued one wins if the broker only stood still.
   - While a connected device is carried, a value on its will's topic does not cross from the old broker if the new one
     has had a value there. That keeps a late will from replacing "online", and raises the same alarm.
-  - A broker catches up on the values and deletions that it missed. They can replace a value that a client wrote there
-    with QoS 0 before the gateway was back.
+  - A broker catches up on the values and deletions that it missed. They can replace what a client wrote there before
+    the gateway was back. So after an outage of over a second, the first CONNACKs of devices wait up to two seconds for it.
+    If a missed value expires first, its predecessor stays as a conflict.
   - A deletion that no gateway saw does not cross. The value can come back, as when you share the topic again.
   - Values on the topics of known devices are not filled in; they follow with --carry-sessions. The publisher's broker
     keeps its value even after a newer one from elsewhere, and a device that moves there without carrying finds it.
     A deletion goes to the device's broker, and then to all others except those where its session waits for a carry.
   - If a carry copies a value whose successor had not reached the old broker, the gateway sends the successor again.
     A carried device gets a value that its old broker missed when it arrives, and again after its old queue.
+    Later values from that outage come again after the old queue too.
   - After a loss at either broker, a carry can take a publisher's leftover for newer than a value that has changed and
     changed back.
 
