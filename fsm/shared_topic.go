@@ -56,6 +56,8 @@ type ShareMember struct {
 	AwayMicros int64 `cbor:"9,keyasint,omitempty"`
 	// Unrecorded says that the gateway knows of writes for this broker that [SharedTopic.Writes] has no room for.
 	Unrecorded bool `cbor:"10,keyasint,omitempty"`
+	// OnlyReceives says that the broker lacks MQTT 5, so its own messages do not cross.
+	OnlyReceives bool `cbor:"11,keyasint,omitempty"`
 }
 
 // PutSharedTopic shares a filter, or changes the clusters and the credential of a shared one. It ends a stop.

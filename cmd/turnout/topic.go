@@ -46,6 +46,7 @@ burst, and watches an empty listing for two minutes. Retained values can still d
     the gateway was back. So after an outage of over a second, the first CONNACKs of devices wait up to two seconds for it.
     If a missed value expires first, its predecessor stays as a conflict.
   - A deletion that no gateway saw does not cross. The value can come back, as when you share the topic again.
+  - A carry leaves the values of shared groups alone, unless the old broker lacks MQTT 5.
   - Values on the topics of known devices are not filled in; they follow with --carry-sessions. The publisher's broker
     keeps its value even after a newer one from elsewhere, and a device that moves there without carrying finds it.
     A deletion goes to the device's broker, and then to all others except those where its session waits for a carry.

@@ -41,3 +41,15 @@ func (r *run) hasMissed(at fsm.Place, topic, payload string) bool {
 			slices.ContainsFunc(w.Misses, func(m fsm.SharedMiss) bool { return m.Unheard && m.Leg == cluster.LegOf(at.Node) })
 	})
 }
+
+// crossesFrom reports whether a shared topic brings the values of a group from a source to the target. A copy must leave
+// those alone: the source may have yet to get a deletion.
+func (r *run) crossesFrom(from fsm.Place, filter string) bool {
+	topo := r.tables.Topology()
+	cluster := topo.ClusterByID(from.Cluster)
+	return cluster != nil && !r.spansDevices(filter) && slices.ContainsFunc(topo.SharedTopics, func(shared *fsm.SharedTopic) bool {
+		source, joined := shared.Member(cluster.LegOf(from.Node))
+		return joined && !source.OnlyReceives && shared.Stopped == "" && fsm.FilterCovers(shared.Filter, filter) &&
+			topo.Joins(shared, source.Leg) && topo.Joins(shared, fsm.Leg{Cluster: r.To.Cluster})
+	})
+}

@@ -62,3 +62,23 @@ func TestCopyKeepsAValueThatTheSourceHasMissed(t *testing.T) {
 		})
 	}
 }
+
+// West has been down, and has yet to get the deletion of garden/scene.
+func TestCopyLeavesTheValuesOfSharedGroupsAlone(t *testing.T) {
+	for _, filter := range []string{"garden/#", "garden/scene"} {
+		for onlyReceives, want := range map[bool]string{false: "", true: "old"} {
+			simulate(t, quirks{}, func(w *world) {
+				at := placeOf(west)
+				member := fsm.ShareMember{Leg: w.Topology().ClusterByID(at.Cluster).LegOf(at.Node), OnlyReceives: onlyReceives}
+				w.Write(&fsm.PutSharedTopic{Filter: "garden/scene"})
+				w.Write(&fsm.NoteSharedTopic{ID: 1, Members: []fsm.ShareMember{member}})
+				w.brokers[west].values = values{"garden/scene": "old", "garden/limit": "1"}
+				w.copySubscribed(nil, w.store, "pump", filter)
+				got := w.brokers[east].listValues("garden/")
+				if got["garden/scene"] != want || (got["garden/limit"] == "1") != (filter == "garden/#") {
+					w.t.Errorf("with %s, the new broker has %v; want the scene %q", filter, got, want)
+				}
+			})
+		}
+	}
+}

@@ -29,7 +29,7 @@ func (r *run) copyShared(ctx context.Context, from fsm.Place) (failure error) {
 	var copying sync.WaitGroup
 	for i, filter := range r.subscribed {
 		switch {
-		case strings.HasPrefix(filter, "$"), matchesAny(r.filters, filter), r.fitsOtherDevice(filter):
+		case strings.HasPrefix(filter, "$"), matchesAny(r.filters, filter), r.fitsOtherDevice(filter), r.crossesFrom(from, filter):
 		case r.spansDevices(filter):
 			stayed[i] = []string{filter}
 		default:
@@ -134,7 +134,7 @@ func (r *run) listShared(ctx context.Context, from fsm.Place, filter string) (bo
 			return both, nil, nil
 		}
 		for topic := range both[i].Messages {
-			if !isOwnTopic(topic) && !r.fitsOtherDevice(topic) && !matchesAny(r.filters, topic) {
+			if !isOwnTopic(topic) && !r.fitsOtherDevice(topic) && !matchesAny(r.filters, topic) && !r.crossesFrom(from, topic) {
 				topics[topic] = true
 			}
 		}

@@ -33,7 +33,6 @@ type member struct {
 	joined         bool // it has confirmed the subscription at some time
 	doubted        bool // it has connected since its values were last compared
 	emptied        bool // it has lost the session since then
-	onlyReceives   bool // it lacks MQTT 5
 	fresh, founder bool // it is new to the shared topic; so were all others
 	late           bool // it has not answered for a while
 	received, sent uint64
@@ -116,7 +115,7 @@ func (sh *Share) noteLink(k *link) {
 	}
 	m.late, m.progress, m.moved, m.inRow, m.queued, m.proofs = false, 0, time.Now(), 0, 0, 0
 	// A broker queues nothing with QoS 0, and after a crash it returns with the session and the values of its last save.
-	m.doubted, m.partial, m.onlyReceives = true, false, k.version != mqtt.V5
+	m.doubted, m.partial, m.OnlyReceives = true, false, k.version != mqtt.V5
 	if m.setbacks++; m.joined && !k.sessionPresent {
 		m.Filled, m.emptied = false, true
 		m.refused.doubtAll()
@@ -303,7 +302,7 @@ func (m *member) describeUndecided() string {
 			break
 		}
 	}
-	const text = "%d retained values differ from those of the others until they are published or deleted again, such as %.128q"
+	const text = "retained values differ from those of the others until they are published or deleted again: %d, such as %.128q"
 	return fmt.Sprintf(text, len(m.undecided), m.example)
 }
 
@@ -329,7 +328,7 @@ func (sh *Share) Status() ShareStatus {
 			out.Problem = "the broker does not acknowledge messages"
 		case m.fillProblem != "":
 			out.Problem = "it may lack retained values: " + m.fillProblem
-		case !m.Filled && !m.onlyReceives:
+		case !m.Filled && !m.OnlyReceives:
 			out.Warning = "it is getting the retained values of the others"
 		case !m.refused.isEmpty():
 			out.Warning = m.refused.describe()

@@ -85,7 +85,7 @@ func (m *member) planFill(own, others values, partial bool, written map[string]l
 		return seen && !last.deletes
 	}
 	isOld := func(topic string) bool {
-		return m.onlyReceives || m.Outdated && !m.Filled && (m.missedTopics == nil || m.missedTopics[topic]) ||
+		return m.OnlyReceives || m.Outdated && !m.Filled && (m.missedTopics == nil || m.missedTopics[topic]) ||
 			written[topic].queued && !m.emptied
 	}
 	for _, topic := range slices.Sorted(maps.Keys(others)) {
@@ -97,7 +97,7 @@ func (m *member) planFill(own, others values, partial bool, written map[string]l
 			plan.undecided = append(plan.undecided, topic)
 		case m.Filled && last.queued && has && last.sum == crc32.ChecksumIEEE(value.Payload): // the other has not stored it
 			plan.toOthers = append(plan.toOthers, value.Publish)
-		case has && m.fresh && m.founder, !has && m.Filled && !m.onlyReceives && !other.copied.IsZero() && !isWritten(topic):
+		case has && m.fresh && m.founder, !has && m.Filled && !m.OnlyReceives && !other.copied.IsZero() && !isWritten(topic):
 			plan.undecided = append(plan.undecided, topic)
 		case !has || isOld(topic) || isCopy && (other.copied.IsZero() || other.copied.After(value.copied)):
 			plan.toMember = append(plan.toMember, other.Publish)
@@ -112,7 +112,7 @@ func (m *member) planFill(own, others values, partial bool, written map[string]l
 		case common:
 		case written[topic].deletes && (isOld(topic) || !own[topic].copied.IsZero()):
 			plan.toMember = append(plan.toMember, packet.Publish{Topic: []byte(topic), Retain: true})
-		case m.onlyReceives:
+		case m.OnlyReceives:
 		case isOld(topic) && !m.fresh, m.Filled && !partial && (m.Outdated || !own[topic].copied.IsZero()) && !isWritten(topic):
 			plan.undecided, plan.hasLeftovers = append(plan.undecided, topic), true
 		default:

@@ -472,7 +472,7 @@ func TestPlanFill(t *testing.T) {
 		{"not stored there", filled, copied, written, lastWrite{sum: crc32.ChecksumIEEE([]byte("own")), queued: true}, "gives own"},
 		{"not deleted there", filled, none, written, lastWrite{deletes: true, queued: true}, "undecided"},
 		{"lost in a crash", filled, none, copied, lastWrite{queued: true}, "gets other"},
-		{"without MQTT 5", member{onlyReceives: true}, written, none, lastWrite{}, ""},
+		{"without MQTT 5", member{ShareMember: fsm.ShareMember{OnlyReceives: true}}, written, none, lastWrite{}, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			seen := map[string]lastWrite{}

@@ -53,7 +53,7 @@ func (sh *Share) isReady(l *leg) bool {
 
 func (sh *Share) hasAllValues(l *leg) bool {
 	m := sh.members[l]
-	return m.Filled && !m.Outdated && !m.onlyReceives && m.refused.isEmpty()
+	return m.Filled && !m.Outdated && !m.OnlyReceives && m.refused.isEmpty()
 }
 
 // chooseSource returns a connected member that has all values, or nil. If no member has, it appoints one.
@@ -61,13 +61,13 @@ func (sh *Share) chooseSource() *leg {
 	legs := slices.DeleteFunc(slices.Clone(sh.legs), func(l *leg) bool { return l.retired })
 	slices.SortFunc(legs, func(a, b *leg) int { return compareAge(a.place, b.place) })
 	isFilled := func(l *leg) bool { return sh.members[l].Filled && !sh.members[l].Outdated }
-	anyFilled := slices.ContainsFunc(legs, func(l *leg) bool { return isFilled(l) && !sh.members[l].onlyReceives })
+	anyFilled := slices.ContainsFunc(legs, func(l *leg) bool { return isFilled(l) && !sh.members[l].OnlyReceives })
 	for _, suits := range []func(*leg) bool{
 		func(l *leg) bool { return sh.hasAllValues(l) && !sh.members[l].doubted },
-		func(l *leg) bool { return isFilled(l) && !sh.members[l].doubted && !sh.members[l].onlyReceives },
-		func(l *leg) bool { return isFilled(l) && !sh.members[l].onlyReceives },
-		func(l *leg) bool { return !sh.members[l].Outdated && !sh.members[l].onlyReceives && !anyFilled },
-		func(l *leg) bool { return !sh.members[l].onlyReceives && !anyFilled },
+		func(l *leg) bool { return isFilled(l) && !sh.members[l].doubted && !sh.members[l].OnlyReceives },
+		func(l *leg) bool { return isFilled(l) && !sh.members[l].OnlyReceives },
+		func(l *leg) bool { return !sh.members[l].Outdated && !sh.members[l].OnlyReceives && !anyFilled },
+		func(l *leg) bool { return !sh.members[l].OnlyReceives && !anyFilled },
 	} {
 		if i := slices.IndexFunc(legs, func(l *leg) bool { return suits(l) && sh.isReady(l) }); i >= 0 {
 			m := sh.members[legs[i]]

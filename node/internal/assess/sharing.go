@@ -101,7 +101,8 @@ func (t *Tally) reportBackupSessions() {
 		switch {
 		case s.ResumedClientID == s.BackupClientID:
 			w.kind, w.blocks, w.after = sharingResumed, false, "will cross, unless the brokers have dropped them or a day has passed"
-			w.remedy = "make sure that the gateways that made the backup never run again, or both will compete for these sessions"
+			w.remedy = "make sure that the gateways that made the backup never run again, or both will compete for these sessions; " +
+				"if a broker was down, publish again the retained values and deletions that it missed"
 		case s.Stopped != "":
 			w.after = "will not be fetched, and the topic will be stopped here"
 		default:
