@@ -5,6 +5,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/test/scale/agent"
@@ -111,7 +112,20 @@ func (c *crowd) noteReport(link *agent.Link, m agent.Message) {
 		}
 		from, to := m.ReadSpan(time.Now())
 		t.spans[m.Kind] = append(t.spans[m.Kind], span{from, to})
+		if c.favour && m.Kind == agent.Stall {
+			link.Send(agent.Favoured, 0, c.findFavouredGroup())
+		}
 	}
+}
+
+// findFavouredGroup returns the process group of the first gateway, or 0 if that does not run.
+func (c *crowd) findFavouredGroup() uint32 {
+	for _, hello := range c.agents {
+		if group, err := syscall.Getpgid(int(hello.Value)); err == nil && hello.Port == c.backends[0].port {
+			return uint32(group)
+		}
+	}
+	return 0
 }
 
 func (c *crowd) noteClosed(number uint32) {

@@ -27,6 +27,7 @@ const (
 	Will                  // its broker saw the connection end without a DISCONNECT
 	Pause                 // a span in which a loop served nothing new, for any reason
 	Stall                 // a span by which an idle real-time thread woke late
+	Favoured              // from the driver, after a Stall: Value is the process group with priority, or 0
 )
 
 // Message is one order or report.
