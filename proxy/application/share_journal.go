@@ -213,7 +213,8 @@ func (sh *Share) readJournal() {
 			if m := sh.members[sh.findLeg(miss.Leg)]; m != nil {
 				m.refused.put(w.Topic, refusedValue{
 					origin: origin, sent: at, sum: w.Sum, deletes: w.Deletes, inherited: true,
-					former: miss.Former, unheard: miss.Unheard, wins: miss.Wins,
+					former: miss.Former, unheard: miss.Unheard,
+					wins: miss.Wins && m.AwayMicros != 0, // or the last gateway may have fetched a newer value from there
 				})
 			}
 		}

@@ -195,3 +195,21 @@ func TestExpiredSuccessorLeavesAWarning(t *testing.T) {
 		wantText(t, findMember(w.share, "west").Warning, "devices/w/note")
 	})
 }
+
+// West was back, and the last gateway failed between a write there and its next note.
+func TestOutdatedJournalDeletesNoNewerWrite(t *testing.T) {
+	runRefusals(t, func(t *testing.T, w *refusalWorld) {
+		const topic = "devices/w/note"
+		east, west := findMember(w.share, "east").Leg, findMember(w.share, "west").Leg
+		w.west.allow()
+		w.west.write(topic, "new", 1)
+		w.share.Close()
+		stored := w.Topology().SharedTopic("#")
+		w.Write(&fsm.NoteSharedTopic{ID: stored.ID, Members: stored.Members, Writes: fsm.SharedWrites{{
+			Topic: topic, Origin: east, Micros: 1, Deletes: true, Misses: []fsm.SharedMiss{{Leg: west, Wins: true}},
+		}}})
+		w.changeGateway()
+		w.west.locked(func() { wantEqual(t, "stored", string(w.west.values[topic].Payload), "new") })
+		wantText(t, findMember(w.share, "west").Warning, topic)
+	})
+}
