@@ -63,8 +63,9 @@ reports no refusal with QoS 0 or MQTT 3.1.1, so such a value waits for the next 
 at a refusing broker, and that the gateway did not see, stays as a conflict.
 
 The gateways replicate the topics and checksums of those values, and of all that cross during an outage, so that the next
-one can go on. Each shared filter has 4 MiB for that, or about 33,000 topics of 30 bytes. Beyond that, the next gateway
-raises shared_topic_loss. A gateway that fails forgets its last second, and any gateway the time without a quorum.
+one can go on. Each shared filter has 4 MiB for that, or about 33,000 topics of 30 bytes; values that no broker lacks
+get half of that room. Beyond it, the next gateway raises shared_topic_loss. It does not learn of changes from the last
+second before a crash, or of those that still waited for a quorum.
 
 "turnout topic show" warns of conflicts, refused values and missed deletions.`
 	return c
