@@ -66,7 +66,8 @@ func watchCPU(driver string, cpu int) error {
 	return nil
 }
 
-// reportStalls uses only raw system calls, during which the runtime cannot take the thread's processor.
+// reportStalls uses only raw system calls, during which the runtime cannot take the thread's processor. All that it calls
+// must be inlined or nosplit: the runtime parks the thread at a stack check, and a stall during that would go unseen.
 func reportStalls(link int) {
 	length := unix.NsecToTimespec(int64(nap))
 	var before, after unix.Timespec
@@ -91,6 +92,8 @@ func reportStalls(link int) {
 }
 
 // readFavoured returns the value of the driver's latest message, or last if none has come.
+//
+//go:nosplit
 func readFavoured(link int, last uint32) uint32 {
 	var wire [8]byte
 	for {
@@ -104,6 +107,8 @@ func readFavoured(link int, last uint32) uint32 {
 
 // refundStall stands in for steal time, which some hypervisors do not report. Linux then charges a stall to the thread that was
 // running, and makes it wait as long again. A change of the nice value ends that debt. The second value is that of favourScript.
+//
+//go:nosplit
 func refundStall(group uint32) {
 	for _, nice := range []int{-19, -20} {
 		_, _, _ = unix.RawSyscall(unix.SYS_SETPRIORITY, unix.PRIO_PGRP, uintptr(group), uintptr(nice))
