@@ -24,6 +24,7 @@ const (
 type alignment struct {
 	streams map[sourceTopic]*stream // nil until the transfer knows of a gap
 	count   int
+	check   crossingCheck
 }
 
 // stream has the QoS 1 messages that one broker has sent on one shared group topic.
@@ -37,6 +38,7 @@ type stream struct {
 type streamEntry struct {
 	payload uint64
 	id      uint16
+	number  int // among all streams
 }
 
 func (s *stream) has(payload uint64) bool {
@@ -90,7 +92,7 @@ func (l *layer) noteAligned(f *feed, p piece) {
 	switch i, known := s.position[hash.payload]; {
 	case !known && !p.more:
 		s.position[hash.payload] = len(s.messages)
-		s.messages = append(s.messages, streamEntry{hash.payload, p.id})
+		s.messages = append(s.messages, streamEntry{hash.payload, p.id, a.count})
 		a.count++
 	case p.more, i < len(s.messages)-1 && s.messages[i].id != p.id: // neither a copy of the last value nor sent again
 		s.ambiguous = true
@@ -114,6 +116,8 @@ func (l *layer) findPredecessor(f *feed) *feed {
 			return nil
 		case usable && l.advanceMissed(hash, f, feeds[i], feeds[:i]):
 			return l.findPredecessor(feeds[i])
+		case usable && l.mayStillMatch(hash, f, feeds[i]):
+			return nil
 		}
 	}
 	return f

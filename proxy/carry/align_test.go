@@ -9,6 +9,7 @@ import (
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+	"github.com/turnout-mqtt/turnout/test/harness/await"
 )
 
 // noteGap shares rooms/# and the device's commands, and says that a cluster has missed messages of both.
@@ -93,6 +94,32 @@ func TestMissedMessagesTakeTheirPlace(t *testing.T) {
 				w.noteGap(tc.missedAt)
 				if got := strings.Join(w.fetchAtHome(tc.older, tc.later), " "); got != tc.want {
 					w.Errorf("the device got %s, want %s", got, tc.want)
+				}
+			})
+		})
+	}
+}
+
+func TestMessageWaitsUntilItHasCrossed(t *testing.T) {
+	for crossing, want := range map[string]string{"a4": "a2 a3 a4", "": "a4 a2 a3"} {
+		t.Run(want, func(t *testing.T) {
+			forVersions(t, 1, func(w *world) {
+				w.noteGap("west")
+				w.Note(fsm.SessionChange{Owner: pump, At: w.place("east"), Connect: true}, nil)
+				w.Note(fsm.SessionChange{Owner: pump, At: w.place("east"), Crossed: true}, nil)
+				w.kept.Store(true)
+				device, west := w.arrive("west", true)
+				west.send(w.encodeQueue("a4"))
+				east, missed := w.resume("east"), w.encodeQueue("a2 a3")
+				east.send(w.connack(true, 0), missed)
+				west.grant(1)
+				device.expect(w.connack(true, 0))
+				device.expectNothing()
+				await.True(t, "a second question", func() bool { return w.confirmations.Load() > 1 })
+				east.send(w.encodeQueue("a2 a3 " + crossing)[len(missed):])
+				w.kept.Store(false)
+				if got := strings.Join(w.takeWords(device, 3), " "); got != want {
+					w.Errorf("the device got %s, want %s", got, want)
 				}
 			})
 		})

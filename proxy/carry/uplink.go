@@ -18,6 +18,7 @@ type uplink struct {
 	left       bool   // the target has been sent a DISCONNECT, or the end of the stream
 
 	pings, pongs int             // PINGREQs to the target, and its answers
+	checkPings   []int           // those of a crossingCheck that have no answer yet
 	published    map[uint16]bool // QoS 2 messages of this connection that the device has yet to release
 	releases     map[uint16]bool // PUBRELs for messages of an earlier connection that the sources have yet to answer
 }
@@ -115,6 +116,10 @@ func (l *layer) pingTarget() int {
 // takePong reports whether a PINGRESP answers the transfer, and not the device.
 func (l *layer) takePong() bool {
 	l.pongs++
+	if len(l.checkPings) > 0 && l.checkPings[0] == l.pongs {
+		l.checkPings = l.checkPings[1:]
+		return true
+	}
 	for _, s := range l.t.sources {
 		if s.targetPing == l.pongs {
 			s.separate = true
@@ -143,6 +148,6 @@ func (l *layer) answerReleases() {
 
 // isSettled reports whether the layer holds no byte of the device and expects no answer of the target.
 func (l *layer) isSettled() bool {
-	return l.fromDevice.atBoundary() && len(l.t.restore.waiting) == 0 && l.t.backlog.ping <= l.pongs &&
+	return l.fromDevice.atBoundary() && len(l.t.restore.waiting) == 0 && l.t.backlog.ping <= l.pongs && len(l.checkPings) == 0 &&
 		!slices.ContainsFunc(l.t.sources, func(s *source) bool { return s.targetPing > l.pongs })
 }
