@@ -21,6 +21,7 @@ const maxSends = 3
 type publishes struct {
 	lanes      map[fsm.DeviceKey]*lane
 	unanswered queue[*message] // with QoS 1 and 2, in the order of their arrival
+	entries    entries
 	unreleased map[uint16]bool // QoS 2: no PUBREL has come yet
 	open       int
 	bytes      int
@@ -190,7 +191,7 @@ func (s *session) sendMessages(key fsm.DeviceKey, messages []*message) {
 	places, err := s.willPlaces, error(nil)
 	if key != bridgeLane {
 		var done func()
-		if places, done, err = s.routeMessages(ctx, messages); done != nil {
+		if places, done, err = s.routeInOrder(ctx, key, messages); done != nil {
 			defer done()
 		}
 	}
@@ -219,6 +220,7 @@ func (s *session) sendMessages(key fsm.DeviceKey, messages []*message) {
 	b.start()
 	s.mu.Unlock()
 	b.await()
+	s.noteEntry(key, messages)
 	s.flagMessages(key, messages)
 	s.noteRetained(key, messages)
 }

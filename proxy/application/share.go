@@ -173,7 +173,11 @@ func (sh *Share) Flush(ctx context.Context, switched []fsm.DeviceKey) bool {
 	for i, key := range switched {
 		// After a skipped copy, a new number would let those that still wait in the lane follow the gap.
 		if last := sh.arrived[key]; !last.skipped || last.at != places[i] {
-			sh.arrived[key] = arrival{at: places[i], number: sh.arrivals}
+			gaps := slices.DeleteFunc(last.gaps, func(place fsm.Leg) bool {
+				l := sh.findLeg(place)
+				return l == nil || l.serves(places[i])
+			})
+			sh.arrived[key] = arrival{at: places[i], number: sh.arrivals, gaps: gaps}
 		}
 	}
 	return sh.awaitCrossings(ctx) && sh.ctx.Err() == nil // one that ends leaves messages to the next gateway
@@ -184,7 +188,8 @@ func (sh *Share) Flush(ctx context.Context, switched []fsm.DeviceKey) bool {
 type arrival struct {
 	at      fsm.Place
 	number  uint64
-	skipped bool // the former session has missed one of them, so it must get no later one
+	skipped bool      // the former session has missed one of them, so it must get no later one
+	gaps    []fsm.Leg // the members with such sessions, also from earlier arrivals
 }
 
 // flush is Flush for a caller that holds the session's lock.

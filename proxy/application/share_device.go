@@ -32,8 +32,8 @@ func (sh *Share) aimAtDevice(key fsm.DeviceKey, m *message, places []fsm.Leg) (l
 				places = append(slices.Clip(places), former)
 			}
 		}
-	} else if l := m.target; m.QoS > 0 && l != nil && !slices.Contains(places, l.place) && sh.isFetchedBefore(t, key, l, c.origin) {
-		// The device has moved on again while this copy waited. It fetches the origin's queue before that of its new place.
+	} else if l := sh.findFetchedBefore(t, key, m); l != nil && !slices.Contains(places, l.place) {
+		// The device has moved on again. It fetches the origin's queue before that of its new place.
 		if sh.isTooLate(l, m) {
 			sh.noteLateCopy(l, m)
 		} else {
@@ -88,11 +88,24 @@ func (sh *Share) noteLateCopy(l *leg, m *message) {
 	}
 }
 
-// isFetchedBefore reports whether a device has left sessions at two members, in this order, and both still wait.
-func (sh *Share) isFetchedBefore(t *fsm.Topology, key fsm.DeviceKey, first, second *leg) bool {
-	waiting := sh.listWaitingSessions(t, key)
-	i := slices.Index(waiting, first.place)
-	return i >= 0 && slices.Contains(waiting[i+1:], second.place)
+// findFetchedBefore is findFormerPlace for a message whose origin the device has left too. It returns nil if no session
+// before that one needs a copy.
+func (sh *Share) findFetchedBefore(t *fsm.Topology, key fsm.DeviceKey, m *message) *leg {
+	if m.QoS == 0 || !t.CarriesSessions() {
+		return nil
+	}
+	stored := sh.srv.opts.Tables.StoredSession(key, fsm.Tenant{})
+	waitsAt := func(l *leg) func(fsm.LeftPlace) bool {
+		return func(left fsm.LeftPlace) bool { return left.Outcome.Waiting() && l.serves(left.Place) }
+	}
+	stored.Left = stored.Left[:max(0, slices.IndexFunc(stored.Left, waitsAt(m.crossing.origin)))]
+	if m.target != nil && slices.ContainsFunc(stored.Left, waitsAt(m.target)) {
+		return m.target
+	}
+	if former, needed := sh.chooseFormerPlace(t, key, m.crossing, &stored); needed && !slices.Contains(sh.arrived[key].gaps, former) {
+		return sh.findLeg(former)
+	}
+	return nil
 }
 
 // listWaitingSessions returns the places of the sessions that a device has yet to fetch, oldest first.
@@ -114,6 +127,10 @@ func (sh *Share) findFormerPlace(t *fsm.Topology, key fsm.DeviceKey, c *crossing
 		return fsm.Leg{}, false
 	}
 	stored := sh.srv.opts.Tables.StoredSession(key, fsm.Tenant{})
+	return sh.chooseFormerPlace(t, key, c, &stored)
+}
+
+func (sh *Share) chooseFormerPlace(t *fsm.Topology, key fsm.DeviceKey, c *crossing, stored *fsm.StoredSession) (_ fsm.Leg, needed bool) {
 	for _, left := range slices.Backward(stored.Left) {
 		former := t.ClusterByID(left.Cluster)
 		if !left.Outcome.Waiting() || left.Crossed || former == nil || !former.Name.In(sh.topic.Clusters) {
@@ -124,6 +141,9 @@ func (sh *Share) findFormerPlace(t *fsm.Topology, key fsm.DeviceKey, c *crossing
 		if since.at.Cluster != 0 && since.at == stored.At && c.number > since.number && (since.skipped || l == nil || l.link == nil) {
 			if !since.skipped {
 				since.skipped, sh.skipped = true, time.Now()
+			}
+			if !slices.Contains(since.gaps, place) {
+				since.gaps = append(since.gaps, place)
 			}
 			sh.arrived[key] = since
 			break

@@ -187,3 +187,47 @@ func TestFormerSessionGetsTheValuesOfAllWriters(t *testing.T) {
 		w.west.locked(func() { wantEqual(t, "heard", w.west.heard, "first;second;") })
 	})
 }
+
+// The device may have subscribed at east after the message, and fetches later ones there before those at north.
+func TestOldestSessionGetsACopyThatComesAfterASecondMove(t *testing.T) {
+	for _, hasGap := range []bool{false, true} {
+		runShare(t, "devices/+/inbox", func(t *testing.T, w *world, sh *Share, north *broker) {
+			east, west := w.east.link(), w.west.link()
+			if w.carryToEast("e"); hasGap {
+				w.west.behave(behaviour{down: true})
+				pass(2 * time.Second)
+				sh.Flush(t.Context(), []fsm.DeviceKey{"e"})
+				east.publish(1, "devices/e/inbox", "skipped")
+				east.expectAck(mqtt.PUBACK, 1, 0)
+				w.west.behave(behaviour{})
+				pass(5 * time.Second)
+				west = w.west.listLinks()[1]
+			}
+			w.carryThrough("e", "north")
+			sh.Flush(t.Context(), []fsm.DeviceKey{"e"})
+			east.publish(2, "devices/e/inbox", "on")
+			if north.listLinks()[0].expectMessage("on"); hasGap {
+				west.expectSilence()
+			} else {
+				west.expectMessage("on")
+			}
+		})
+	}
+}
+
+func TestMessageAtTheFormerMemberGetsAHeadStart(t *testing.T) {
+	runShare(t, "devices/+/inbox", func(t *testing.T, w *world, _ *Share, _ *broker) {
+		app, east, west := w.connect(0, 0), w.east, w.west
+		publishAt := func(b *broker, id uint16) (waited time.Duration) {
+			began := time.Now()
+			app.publish(id, "devices/w/inbox", "on")
+			b.link().acknowledge(b.link().expectMessage("on").ID)
+			app.expectAck(mqtt.PUBACK, id, 0)
+			return time.Since(began) // on the simulated clock
+		}
+		wantEqual(t, "wait at one member", publishAt(west, 1)+publishAt(west, 2), 0)
+		w.Assign("w", "east")
+		wantEqual(t, "wait at the next", publishAt(east, 3), headStart)
+		wantEqual(t, "wait after that", publishAt(east, 4), 0)
+	})
+}
