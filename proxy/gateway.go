@@ -188,7 +188,7 @@ func New(cfg Config, o Options) (*Gateway, error) {
 	g.sessions = session.NewTable(g.sessionEnded)
 	g.guards = newGuards(g)
 	g.traces.AttachSessions = g.attachSessions
-	g.sessions.NoteLeft = g.noteLeft
+	g.sessions.NoteLeft, g.sessions.KeepNode = g.noteLeft, g.keepNode
 	g.seen = newSeenWriter(o.Tables, g.sessions, o.Proposer, o.Logger, m.seen)
 	g.bindings.everywhere, g.ruleBinds.everywhere = o.Everywhere, o.Everywhere
 	g.bindings.shareLog(o.Tables)

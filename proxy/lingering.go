@@ -14,7 +14,7 @@ import (
 const (
 	lingerTime     = time.Second
 	maxLingerBytes = 256 << 10
-	// maxLingering is the number of connections of an event loop from which nodes that refused a device get no more time to close.
+	// maxLingering is the number of connections of an event loop from which nodes that refused a device, or are slow, get no more time to close.
 	maxLingering = 1000
 )
 
@@ -56,6 +56,17 @@ func (ls *loopState) leaveRefused(conn *event.Conn) {
 		rules = *ls.g.rules
 	}
 	ls.linger(&lingeringConn{ls: ls, conn: conn, refused: true}, rules.NodeWait)
+}
+
+// keepNode gives a slow node more time to read the DISCONNECT of a session that has ended. It reports whether it owns the
+// connection from here on.
+func (g *Gateway) keepNode(conn *event.Conn) bool {
+	ls := g.loops[conn.Loop().Index()]
+	if ls.closing || len(ls.lingering) >= maxLingering {
+		return false
+	}
+	ls.linger(&lingeringConn{ls: ls, conn: conn}, g.cfg.ConnackTimeout)
+	return true
 }
 
 // linger waits until the node has closed, for this long at most.

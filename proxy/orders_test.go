@@ -3,7 +3,9 @@ package proxy
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"testing"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
@@ -117,6 +119,34 @@ func TestOrderedCloses(t *testing.T) {
 	}
 	if x.closed("moved", "yes") != 8 || x.closed("moved", "none") != 8 || x.closed("moved", "no") != 0 {
 		t.Errorf("closed: %d on boundaries, %d plainly, %d without a boundary", x.closed("moved", "yes"), x.closed("moved", "none"), x.closed("moved", "no"))
+	}
+}
+
+// A reset would make the node drop the DISCONNECT that it has not read, and publish the will.
+func TestSlowNodeCanWriteBeforeItReadsTheDisconnect(t *testing.T) {
+	x := newTestClustersWith(t, func(g *Gateway) {
+		rules := relay.DefaultRules()
+		rules.ClosingWait = 20 * time.Millisecond
+		g.rules, g.cfg.ConnackTimeout = &rules, patience
+	})
+	x.west.mu.Lock()
+	x.west.script = func(v *brokerConn) {
+		v.answer(accept3)
+		<-t.Context().Done()
+	}
+	x.west.mu.Unlock()
+	x.move("west", nil, "a")
+	d, v := x.join(t, kinds[0], entry{}, packet3("a"), accept3)
+	x.move("east", politely, "a")
+	d.ended()
+	eventually(t, "the end of the session", func() bool { return x.gw.sessions.Len() == 0 })
+	for range 1000 {
+		if _, err := v.conn.Write([]byte{0xD0, 0}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got, err := io.ReadAll(v.conn); err != nil || !bytes.Equal(got, []byte{0xE0, 0}) {
+		t.Errorf("the node read % x, %v", got, err)
 	}
 }
 

@@ -73,7 +73,10 @@ func (g *Gateway) end(opened bool) {
 	defer close(g.ended)
 	if opened {
 		for _, ls := range g.loops {
-			ls.loop.Post(ls.close)
+			g.pending.Add(1) // until then, a session that ends can leave a lingering connection
+			if !ls.loop.Post(func() { ls.close(); g.pending.Done() }) {
+				g.pending.Done()
+			}
 		}
 		g.pending.Wait() // after this no session can begin
 		g.stopWriting()

@@ -32,6 +32,7 @@ type closing struct {
 	open   [2]bool // this end has got its packet and may take its time
 	due    bool    // the device has all that comes before its packet, and gets that once the node has ended
 	missed bool    // a packet found no boundary, or was not taken
+	kept   bool    // the node's connection belongs to the owner; see nodeKeeper
 	any    bool    // a packet found one
 }
 
@@ -214,7 +215,9 @@ func (s *Session) endNode(left time.Duration) {
 // the old session over, and the node would publish the will: so the device learns of the end when the node has ended, or has taken too long.
 func (s *Session) tell() {
 	c := s.closing
-	s.shut(ToDevice)
+	if c.kept = s.leaveNodeToOwner(); !c.kept {
+		s.shut(ToDevice)
+	}
 	s.phase = telling
 	if c.due {
 		c.any = true
@@ -229,6 +232,24 @@ func (s *Session) tell() {
 	s.loop().Arm(&c.timer, s.loop().Now().Add(s.rules.ClosingWait))
 	s.ends[FromDevice].CloseWrite()
 	s.part()
+}
+
+// nodeKeeper is an Owner that can wait for a slow node after the session. If that node wrote to a closed socket, it would get
+// a reset before it has read the DISCONNECT, and publish the will.
+type nodeKeeper interface {
+	// KeepNode reports whether it has taken the connection over.
+	KeepNode(*event.Conn) bool
+}
+
+// leaveNodeToOwner reports whether the node has yet to close on its DISCONNECT, and the owner waits for that.
+func (s *Session) leaveNodeToOwner() bool {
+	keeper, ok := s.owner.(nodeKeeper)
+	node := s.ends[ToDevice]
+	if !ok || !s.closing.open[ToDevice] || s.ended[ToDevice] || node.Held() > 0 || !keeper.KeepNode(node) {
+		return false
+	}
+	s.ended[ToDevice] = true
+	return true
 }
 
 // part waits until the side whose turn it is has taken its packet and has ended its stream.

@@ -343,11 +343,14 @@ func (s *Session) finish() {
 	if c := s.closing; c != nil {
 		st.Err, st.Boundary = c.err, c.any && !c.missed
 	}
+	kept := s.closing != nil && s.closing.kept
 	s.closing = nil
 	s.ends[0].Close()
-	if s.ended[ToDevice] && s.disconnected() {
+	switch {
+	case kept:
+	case s.ended[ToDevice] && s.disconnected():
 		s.ends[1].Retire() // the node has closed on the DISCONNECT
-	} else {
+	default:
 		s.ends[1].Close()
 	}
 	s.owner.SessionEnded(s, st)
