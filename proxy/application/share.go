@@ -164,11 +164,11 @@ func (sh *Share) Flush(ctx context.Context, switched []fsm.DeviceKey) bool {
 	}
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
+	for i, key := range switched {
+		sh.beginRepeats(key, places[i])
+	}
 	if !sh.fetchQueues(ctx) {
 		return false
-	}
-	if sh.arrived == nil || len(sh.arrived) >= maxMissedTopics {
-		sh.arrived = map[fsm.DeviceKey]arrival{}
 	}
 	for i, key := range switched {
 		// After a skipped copy, a new number would let those that still wait in the lane follow the gap.
@@ -177,7 +177,8 @@ func (sh *Share) Flush(ctx context.Context, switched []fsm.DeviceKey) bool {
 				l := sh.findLeg(place)
 				return l == nil || l.serves(places[i])
 			})
-			sh.arrived[key] = arrival{at: places[i], number: sh.arrivals, gaps: gaps}
+			sh.noteArrival(key, arrival{at: places[i], number: sh.arrivals, gaps: gaps})
+			sh.repeatWaiting(key)
 		}
 	}
 	return sh.awaitCrossings(ctx) && sh.ctx.Err() == nil // one that ends leaves messages to the next gateway
@@ -190,6 +191,14 @@ type arrival struct {
 	number  uint64
 	skipped bool      // the former session has missed one of them, so it must get no later one
 	gaps    []fsm.Leg // the members with such sessions, also from earlier arrivals
+	repeats bool      // the next arrival has begun; see beginRepeats
+}
+
+func (sh *Share) noteArrival(key fsm.DeviceKey, a arrival) {
+	if sh.arrived == nil || len(sh.arrived) >= maxMissedTopics {
+		sh.arrived = map[fsm.DeviceKey]arrival{}
+	}
+	sh.arrived[key] = a
 }
 
 // flush is Flush for a caller that holds the session's lock.

@@ -26,7 +26,8 @@ func (sh *Share) aimAtDevice(key fsm.DeviceKey, m *message, places []fsm.Leg) (l
 				sawArrival := m.target != nil || c.number <= sh.arrived[key].number
 				if sawArrival && len(older) == 0 {
 					sh.noteLateCopy(l, m)
-					repeats = !m.Retain || sh.written[string(m.Topic)].number == c.number // or it would replace a newer value
+					// An older value must not replace a newer one.
+					repeats = !c.repeated && (!m.Retain || sh.written[string(m.Topic)].number == c.number)
 				}
 			} else if !slices.Contains(places, former) {
 				places = append(slices.Clip(places), former)

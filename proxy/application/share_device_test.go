@@ -231,3 +231,40 @@ func TestMessageAtTheFormerMemberGetsAHeadStart(t *testing.T) {
 		wantEqual(t, "wait after that", publishAt(east, 4), 0)
 	})
 }
+
+func TestMissedMessagesAreRepeatedAsSoonAsTheDeviceHasSubscribed(t *testing.T) {
+	runShare(t, "devices/+/inbox/#", func(t *testing.T, w *world, sh *Share, _ *broker) {
+		east := w.east.link()
+		w.carryThrough("w", "west")
+		w.west.behave(behaviour{down: true})
+		pass(time.Millisecond)
+		east.publish(1, "devices/w/inbox/a", "first")
+		east.publish(2, "devices/w/inbox/b", "second")
+		pass(2 * time.Second)
+		w.carryThrough("w", "east")
+		began := time.Now()
+		go sh.Flush(t.Context(), []fsm.DeviceKey{"w"})
+		first, second := east.expectMessage("first").ID, east.expectMessage("second").ID
+		wantEqual(t, "wait on the simulated clock", time.Since(began), 0)
+		pass(time.Millisecond)
+		east.publish(3, "devices/w/inbox/b", "overtakes")
+		east.acknowledge(first)
+		east.acknowledge(second)
+		east.acknowledge(east.expectMessage("overtakes").ID)
+		east.publish(4, "devices/w/inbox/b", "later")
+		for id := range uint16(4) {
+			east.expectAck(mqtt.PUBACK, id+1, 0)
+		}
+		east.expectSilence()
+	})
+}
+
+func TestFilterWithTheClientIDMayMatch(t *testing.T) {
+	runShare(t, "devices/#", func(t *testing.T, w *world, sh *Share, _ *broker) {
+		c := w.carryToEast("e")
+		c.Owner.ClientID, c.Reset, c.Subscribe = "unit-7", true, []fsm.Subscription{{Filter: "devices/e/to/unit-7/note"}}
+		w.Write(&fsm.NoteSessions{Changes: []fsm.SessionChange{c}})
+		wantEqual(t, "its own topic", sh.mayHear("e", "devices/e/to/unit-7/note"), true)
+		wantEqual(t, "another topic", sh.mayHear("e", "devices/e/state"), false)
+	})
+}

@@ -3,6 +3,7 @@ package application
 import (
 	"hash/crc32"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
@@ -61,13 +62,25 @@ func (sh *Share) planRepeat(m *message) {
 		if from := sh.members[l]; from == nil || from.AwayMicros == 0 || l == c.origin || slices.Contains(m.takenBy, l) {
 			continue
 		}
-		filters, complete := tables.Subscriptions(fsm.SessionOwner{Key: c.device, ClientID: string(c.device)})
-		if !complete || slices.ContainsFunc(filters, func(s fsm.Subscription) bool { return packet.Matches(s.Filter, topic) }) {
+		if sh.mayHear(c.device, topic) {
 			v := sh.describeMiss(l, c)
 			v.unheard, v.passedTo = true, sh.findLegAt(t, sh.findSession(topic).At)
 			sh.members[l].refused.put(topic, v)
 		}
 	}
+}
+
+// mayHear reports whether a device may subscribe to a topic. The tables lack its client ID, so a filter with that may match.
+func (sh *Share) mayHear(key fsm.DeviceKey, topic string) bool {
+	const unknownID = "\x01"
+	filters, complete := sh.srv.opts.Tables.Subscriptions(fsm.SessionOwner{Key: key, ClientID: unknownID})
+	return !complete || slices.ContainsFunc(filters, func(s fsm.Subscription) bool {
+		before, _, hasID := strings.Cut(s.Filter, unknownID)
+		if hasID {
+			s.Filter = before[:strings.LastIndex(before, "/")+1] + "#"
+		}
+		return packet.Matches(s.Filter, topic)
+	})
 }
 
 func (sh *Share) findLegAt(t *fsm.Topology, at fsm.Place) *leg {

@@ -35,6 +35,8 @@ type crossing struct {
 	cleansUp       bool          // its remaining copies only delete leftovers; see Share.deleteElsewhere
 	unheard        bool          // it is the retry of a message that its device has missed
 	home           *leg          // with cleansUp, the member of its device
+	checkedFor     *leg          // see Share.repeatWaiting
+	repeated       bool          // at its origin, by that
 	parked         bool          // it has no copies yet; see loopWatch
 	released       bool          // the origin has its acknowledgement
 }
@@ -115,6 +117,7 @@ func (sh *Share) dispatch(c *crossing) {
 	if key := sh.srv.opts.Router.DeviceKey(string(c.Topic)); key != "" {
 		c.device = key
 		sh.addCopy(c, key, nil, c.mark)
+		sh.continueRepeats(c)
 	} else {
 		sh.spread(c, nil, nil)
 	}

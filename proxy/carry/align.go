@@ -102,7 +102,7 @@ func (l *layer) noteAligned(f *feed, p piece) {
 // findPredecessor returns the feed whose first packet must go before that of f: f itself if there is no other, and nil
 // while that is not known.
 func (l *layer) findPredecessor(f *feed) *feed {
-	if l.alignment.streams == nil {
+	if l.t.sortRepeats(f); l.alignment.streams == nil {
 		return f
 	}
 	hash, ok := l.t.hashAligned(f.queue[0])

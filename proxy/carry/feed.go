@@ -73,6 +73,8 @@ type feed struct {
 	progress time.Time // of the last delivery or acknowledgement
 	blocking bool      // later feeds wait for this one
 	ended    bool      // nothing more comes
+	early    int       // see countEarly
+	sorted   bool      // by sortRepeats
 	// holds, if set, picks the packets of later feeds that wait although this one is not blocking.
 	holds func(piece) bool
 }

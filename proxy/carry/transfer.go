@@ -93,6 +93,7 @@ func (t *transfer) advance() {
 	if t.subscribed.IsZero() && !t.prepared.IsZero() && len(t.restore.waiting) == 0 && !gone {
 		t.subscribed = now
 	}
+	t.countEarly()
 	t.advanceBacklog()
 	if t.mayAnnounce() {
 		t.announce()
