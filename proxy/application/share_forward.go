@@ -38,6 +38,7 @@ type crossing struct {
 	checkedFor     *leg          // see Share.repeatWaiting
 	repeated       bool          // at its origin, by that
 	parked         bool          // it has no copies yet; see loopWatch
+	stuck          bool          // it is in member.stuck
 	released       bool          // the origin has its acknowledgement
 }
 
@@ -321,27 +322,6 @@ func (sh *Share) waitsOnlyForLate(c *crossing) bool {
 		to := sh.members[sh.findAwaited(m)]
 		return !m.finished && !m.replaced && (to == nil || !to.late)
 	})
-}
-
-// review acknowledges a message to its origin once the members have it. If it waits only for members that do not answer,
-// that happens as soon as the origin's window is at stake, because a full window would stop the messages for all others.
-func (sh *Share) review(c *crossing) {
-	isPressing := c.receipt.qos == 0 || c.origin.unacked >= smallestWindow
-	if !c.released && sh.legsCtx.Err() == nil && (c.isFinished() || isPressing && sh.waitsOnlyForLate(c) && sh.announceHold(c)) {
-		c.released = true
-		c.receipt.send()
-		c.origin.unacked--
-		if sh.heldBytes -= c.cost; !c.isFinished() {
-			sh.lateBytes += c.cost
-			sh.journalHeld(c)
-		}
-	}
-	if c.isFinished() {
-		c.Publish, c.copies = packet.Publish{}, nil
-	}
-	for sh.crossings.len() > 0 && (*sh.crossings.first()).isFinished() {
-		sh.crossings.pop()
-	}
 }
 
 // noteMiss counts a message that a member will not get.

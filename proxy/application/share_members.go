@@ -38,6 +38,7 @@ type member struct {
 	received, sent uint64
 	values         map[string]*message // the latest unfinished retained copy for it, by topic
 	ahead          map[string]*message // the latest unfinished copy in its lane, by the topic of a device
+	stuck          []*crossing         // its unacknowledged messages that wait only for late members, oldest first
 	missedTopics   map[string]bool     // why it is Outdated; nil if that is not known
 	setbacks       int                 // counts the events after which it must be filled again
 	undecided      map[string]bool     // retained topics on which it differs from the others

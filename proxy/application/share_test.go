@@ -215,6 +215,27 @@ func TestFrozenMemberDoesNotFillTheWindow(t *testing.T) {
 	})
 }
 
+// The next gateway would get an older message again without the newer one, and all members would end on it.
+func TestOriginIsAcknowledgedInOrderDuringAnOutage(t *testing.T) {
+	runShare(t, "groups/#", func(t *testing.T, w *world, _ *Share, north *broker) {
+		east, west := w.east.link(), w.west.link()
+		north.behave(behaviour{down: true})
+		pass(3 * time.Second)
+		const last = 2 * smallestWindow
+		for id := uint16(1); id <= last; id++ {
+			if id == last {
+				pass(8 * time.Second) // it does not wait for north at all
+			}
+			east.publish(id, "groups/hall", fmt.Sprint(id))
+			west.acknowledge(west.expectMessage(fmt.Sprint(id)).ID)
+			pass(30 * time.Millisecond)
+		}
+		for id := range uint16(last) {
+			east.expectAck(mqtt.PUBACK, id+1, 0)
+		}
+	})
+}
+
 func TestNextGatewayCountsTheMessagesThatAFailedOneHeld(t *testing.T) {
 	for _, fails := range []bool{true, false} {
 		runShare(t, "groups/#", func(t *testing.T, w *world, sh *Share, north *broker) {
