@@ -66,7 +66,7 @@ func (a *app) main(ctx context.Context, args []string) int {
 	if ran != root {
 		where = strings.TrimPrefix(ran.CommandPath(), "turnout ") + ": "
 	}
-	text := a.describe(err)
+	text := explainNumber(a.describe(err), err)
 	if args := ran.Flags().Args(); !a.started && !ran.HasSubCommands() && len(args) > 0 && text == cobra.NoArgs(ran, args).Error() {
 		text = unexpected(ran, args[0])
 	}
