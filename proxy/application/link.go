@@ -155,6 +155,9 @@ func (k *link) attach() {
 	s, l := k.session, k.leg
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.share != nil {
+		k.leaving = s.share.awaitTakeover()
+	}
 	// Mosquitto 2.0.11 keeps a session through a restart, but not its $share filters.
 	kept := l.subscribed && k.sessionPresent && !(s.accepted && s.subs.anyShared)
 	l.deaf = l.deaf || (s.resumed || s.accepted) && !kept

@@ -107,6 +107,16 @@ func (sh *Share) noteLostLink() {
 	}
 }
 
+// awaitTakeover delays a new link just after a freeze, until the others have had time to notice a takeover. It reports
+// whether there was one. The caller holds the session's lock, which is released meanwhile.
+func (sh *Share) awaitTakeover() bool {
+	sh.noteTick()
+	if wait := sh.srv.timers.check - time.Since(sh.thawed); wait > 0 {
+		sh.waitUntil(sh.ctx, wait, func() bool { return false })
+	}
+	return sh.ctx.Err() != nil && sh.findEnding() == endTakenOver
+}
+
 // finishCrossings lets the messages on their way arrive, so that the next gateway repeats none, and ends the legs.
 func (sh *Share) finishCrossings() {
 	sh.mu.Lock()

@@ -362,6 +362,27 @@ func TestThawedGatewayRepeatsNoMessage(t *testing.T) {
 	})
 }
 
+func TestThawedGatewayIsSlowToUseANewLink(t *testing.T) {
+	for _, takenOver := range []bool{true, false} {
+		runShare(t, "groups/#", func(t *testing.T, w *world, sh *Share, north *broker) {
+			north.behave(behaviour{down: true})
+			pass(time.Millisecond)
+			w.east.link().publish(1, "groups/hall", "on")
+			sh.mu.Lock()
+			sh.ticked = sh.ticked.Add(-4 * time.Second)
+			sh.mu.Unlock()
+			north.behave(behaviour{})
+			pass(800 * time.Millisecond)
+			if returned := north.listLinks()[1]; takenOver {
+				w.east.link().Close()
+				returned.expect(mqtt.DISCONNECT)
+			} else {
+				returned.expectMessage("on")
+			}
+		})
+	}
+}
+
 func TestTwoWritersEndWithOneValue(t *testing.T) {
 	runShare(t, "groups/#", func(t *testing.T, w *world, _ *Share, north *broker) {
 		write := func(b *broker, payload string) {
