@@ -14,7 +14,7 @@ import (
 // aimAtDevice returns the members that need a message for a device.
 func (sh *Share) aimAtDevice(key fsm.DeviceKey, m *message, places []fsm.Leg) (legs []*leg) {
 	t, c := sh.srv.opts.Tables.Topology(), m.crossing
-	older, repeats := sh.listOlderShares(t, c), false
+	older, repeats, present := sh.listOlderShares(t, c), false, len(places)
 	// A device that is just arriving at the origin may have subscribed too late. It still fetches its former session,
 	// which keeps the order. If that broker stays down, the origin gets the message again.
 	// With QoS 0, a device that is still connecting may miss a message, and must not get it twice.
@@ -55,7 +55,7 @@ func (sh *Share) aimAtDevice(key fsm.DeviceKey, m *message, places []fsm.Leg) (l
 		cutMark(&m.Publish)
 		c.mark.repeatAt(c.origin.place).addTo(&m.Publish)
 	}
-	m.target = nil
+	m.target, m.former = nil, places[present:]
 	for _, place := range places {
 		if l := sh.findLeg(place); l != nil && c.isFor(l) && (l != c.origin || repeats || c.hasRival() || l == c.retryFor) && !joinsAny(t, older, place) {
 			if legs = append(legs, l); m.target == nil || l.link == nil {

@@ -268,3 +268,12 @@ func TestFilterWithTheClientIDMayMatch(t *testing.T) {
 		wantEqual(t, "another topic", sh.mayHear("e", "devices/e/state"), false)
 	})
 }
+
+func TestOnlyThePresentMemberRetainsACopy(t *testing.T) {
+	runShare(t, "devices/+/note", func(t *testing.T, w *world, _ *Share, north *broker) {
+		w.carryToEast("e")
+		north.link().send(makeNote(1, "e", "on"))
+		wantEqual(t, "retained at east", w.east.link().expectMessage("on").Retain, true)
+		wantEqual(t, "retained at west", w.west.link().expectMessage("on").Retain, false)
+	})
+}
