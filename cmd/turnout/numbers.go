@@ -6,8 +6,11 @@ import (
 	"strings"
 )
 
-// explainNumber replaces the words of strconv in the text of an error.
+// explainNumber replaces the words of the packages strconv and time in the text of an error.
 func explainNumber(text string, err error) string {
+	if before, _, found := strings.Cut(text, "flag: time: "); found {
+		return before + "flag: use a duration with the units s, m or h, such as 48h"
+	}
 	var wrong *strconv.NumError
 	if !errors.As(err, &wrong) {
 		return text

@@ -17,3 +17,12 @@ func TestExplainNumber(t *testing.T) {
 		}
 	}
 }
+
+func TestExplainDuration(t *testing.T) {
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags.Duration("for", 0, "")
+	err := flags.Set("for", "1d")
+	if got := explainNumber(err.Error(), err); !strings.Contains(got, `"--for" flag: use a duration`) {
+		t.Errorf("got %q", got)
+	}
+}
