@@ -195,6 +195,26 @@ func TestCopyForAnOldSessionOutlastsASecondMove(t *testing.T) {
 	}
 }
 
+func TestDeadMemberHoldsUpOnlyItsOwnCarries(t *testing.T) {
+	runShare(t, "groups/#", func(t *testing.T, w *world, sh *Share, north *broker) {
+		w.carryThrough("w", "west", "east")
+		w.carryThrough("n", "north", "east")
+		north.behave(behaviour{down: true})
+		pass(2 * time.Second)
+		flush := func(key fsm.DeviceKey) bool {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second/2)
+			defer cancel()
+			return sh.Flush(ctx, []fsm.DeviceKey{key})
+		}
+		w.east.link().publish(1, "groups/hall", "on")
+		id := w.west.link().expectMessage("on").ID
+		wantEqual(t, "before west has it", flush("w"), false)
+		w.west.link().acknowledge(id)
+		wantEqual(t, "from west", flush("w"), true)
+		wantEqual(t, "from north", flush("n"), false)
+	})
+}
+
 func TestFrozenMemberDoesNotFillTheWindow(t *testing.T) {
 	runShare(t, "groups/#", func(t *testing.T, w *world, sh *Share, north *broker) {
 		north.behave(behaviour{frozen: true})
