@@ -170,7 +170,7 @@ func (k *link) sendWaiting() {
 			return
 		}
 		k.alone = alone
-		p.Retain = p.Retain && !slices.Contains(t.message.former, k.leg.place)
+		p.Retain = p.Retain && (len(p.Payload) == 0 || !slices.Contains(t.message.former, k.leg.place))
 		t.message.markCopy(&p, k)
 		k.writePublish(p, t)
 	}

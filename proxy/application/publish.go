@@ -58,7 +58,7 @@ type message struct {
 	target   *leg // the member that it waits for
 	fixed    bool // it is in the lane of that member, and not in that of a device
 	replaced bool // by a copy for each member
-	// former are the members that get it only for a session that its device has left. They must not retain it: they may
+	// former are the members that get it only for a session that its device has left. They must not store a value: they may
 	// miss its successor, and a carry would bring it back.
 	former []fsm.Leg
 }

@@ -27,7 +27,7 @@ func (sh *Share) aimAtDevice(key fsm.DeviceKey, m *message, places []fsm.Leg) (l
 				if sawArrival && len(older) == 0 {
 					sh.noteLateCopy(l, m)
 					// An older value must not replace a newer one.
-					repeats = !c.repeated && (!m.Retain || sh.written[string(m.Topic)].number == c.number)
+					repeats = !m.Retain && !c.repeated || m.Retain && sh.written[string(m.Topic)].number == c.number
 				}
 			} else if !slices.Contains(places, former) {
 				places = append(slices.Clip(places), former)

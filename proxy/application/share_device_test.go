@@ -163,6 +163,36 @@ func TestApplicationDoesNotEndWithACarriedValue(t *testing.T) {
 	})
 }
 
+func TestApplicationDoesNotEndWithTheValueOfAReturningBroker(t *testing.T) {
+	runShare(t, "groups/#", func(t *testing.T, w *world, sh *Share, _ *broker) {
+		app := w.listen("groups/#")
+		pass(5 * time.Second)
+		old := &packet.Publish{Topic: []byte("groups/scene"), Payload: []byte("old"), Retain: true}
+		latest := &packet.Publish{Topic: old.Topic, Payload: []byte("new")}
+		fromWest := mark{time.Now(), []fsm.Leg{findMember(sh, "west").Leg}}
+		w.east.link().Close()
+		w.west.link().send(latest)
+		app.expectMessage("new")
+		pass(time.Second)
+		for _, p := range []*packet.Publish{old, latest} {
+			fromWest.addTo(p)
+			w.east.link().send(p)
+			app.expectMessage(string(p.Payload))
+		}
+	})
+}
+
+func TestMissedDeletionIsRepeatedWithoutItsFlag(t *testing.T) {
+	runShare(t, "devices/+/note", func(t *testing.T, w *world, sh *Share, _ *broker) {
+		w.carryToEast("e")
+		w.west.behave(behaviour{down: true})
+		pass(time.Millisecond)
+		w.east.link().send(makeNote(1, "e", ""))
+		go sh.Flush(t.Context(), []fsm.DeviceKey{"e"})
+		wantEqual(t, "retain flag", w.east.link().expectMessage("").Retain, false)
+	})
+}
+
 func TestTopicStaysUntilTheTablesKnowOfASkippedCopy(t *testing.T) {
 	runShare(t, "devices/+/inbox", func(t *testing.T, w *world, sh *Share, _ *broker) {
 		arrival := w.carryToEast("e")
@@ -252,6 +282,8 @@ func TestMissedMessagesAreRepeatedAsSoonAsTheDeviceHasSubscribed(t *testing.T) {
 		east.acknowledge(second)
 		east.acknowledge(east.expectMessage("overtakes").ID)
 		east.publish(4, "devices/w/inbox/b", "later")
+		pass(3 * time.Second)
+		go sh.Flush(t.Context(), []fsm.DeviceKey{"w"}) // the switch is retried
 		for id := range uint16(4) {
 			east.expectAck(mqtt.PUBACK, id+1, 0)
 		}
@@ -273,7 +305,12 @@ func TestOnlyThePresentMemberRetainsACopy(t *testing.T) {
 	runShare(t, "devices/+/note", func(t *testing.T, w *world, _ *Share, north *broker) {
 		w.carryToEast("e")
 		north.link().send(makeNote(1, "e", "on"))
-		wantEqual(t, "retained at east", w.east.link().expectMessage("on").Retain, true)
-		wantEqual(t, "retained at west", w.west.link().expectMessage("on").Retain, false)
+		for b, want := range map[*broker]bool{w.east: true, w.west: false} {
+			p := b.link().expectMessage("on")
+			b.link().acknowledge(p.ID)
+			wantEqual(t, "retain flag", p.Retain, want)
+		}
+		north.link().send(makeNote(2, "e", ""))
+		wantEqual(t, "deleted at west", w.west.link().expectMessage("").Retain, true)
 	})
 }

@@ -87,7 +87,13 @@ func (s *session) crossesTo(topic []byte, from []*leg, to *leg) bool {
 // The caller holds the session's lock.
 func (l *leg) isSharedCopy(p *packet.Publish) bool {
 	s := l.session
-	if findShare(s.srv.opts.Tables.Topology(), p.Topic) == nil || l.isStoredShared(p) {
+	if findShare(s.srv.opts.Tables.Topology(), p.Topic) == nil {
+		return false
+	}
+	if l.isStoredShared(p) {
+		if l.missed && l.link != nil && !l.link.hasLasted() && isMarked(*p) { // a broker that has just returned may still be catching up
+			l.noteOlderValue(p.Topic)
+		}
 		return false
 	}
 	bare := *p
@@ -97,13 +103,19 @@ func (l *leg) isSharedCopy(p *packet.Publish) bool {
 	} else if marked && l.hearsEarlier(p.Topic, m) {
 		return true
 	}
-	if in := &s.inbound; bare.CutRetainedMark() {
-		if in.carried == nil || len(in.carried) >= maxTallied {
-			in.carried = map[uint64]time.Time{}
-		}
-		in.carried[s.values.hashTopic(p.Topic)^l.encodePlace()] = time.Now()
+	if bare.CutRetainedMark() {
+		l.noteOlderValue(p.Topic)
 	}
 	return false
+}
+
+// noteOlderValue remembers a value for followsCarriedValue.
+func (l *leg) noteOlderValue(topic []byte) {
+	in := &l.session.inbound
+	if in.carried == nil || len(in.carried) >= maxTallied {
+		in.carried = map[uint64]time.Time{}
+	}
+	in.carried[l.session.values.hashTopic(topic)^l.encodePlace()] = time.Now()
 }
 
 // followsCarriedValue reports whether the application may have heard a message before an older value, which a carry has

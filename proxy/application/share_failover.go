@@ -15,8 +15,8 @@ func (sh *Share) beginRepeats(key fsm.DeviceKey, at fsm.Place) {
 	if last := sh.arrived[key]; last.at != at && sh.findFailover(key) != nil {
 		last.repeats = true
 		sh.noteArrival(key, last)
+		sh.repeatWaiting(key)
 	}
-	sh.repeatWaiting(key)
 }
 
 // continueRepeats sees each new message for a device. One that may have overtaken a repeat must follow it again.
@@ -40,8 +40,7 @@ func (sh *Share) findFailover(key fsm.DeviceKey) *leg {
 	return sh.findLegAt(t, stored.At)
 }
 
-// repeatWaiting repeats the messages in a device's lane, each once. A retained one could replace a newer value, so
-// aimAtDevice decides about those.
+// repeatWaiting repeats the messages in a device's lane, each once. A repeat is not retained, or it could replace a newer value.
 func (sh *Share) repeatWaiting(key fsm.DeviceKey) {
 	q := sh.outbound.lanes[key]
 	if q == nil || sh.closing {
@@ -54,9 +53,10 @@ func (sh *Share) repeatWaiting(key fsm.DeviceKey) {
 	for _, m := range q.messages[first:] {
 		c := m.crossing
 		c.checkedFor = present
-		if c.origin == present && m.QoS > 0 && !m.Retain && !m.finished && !m.replaced && !c.repeated && len(sh.listOlderShares(t, c)) == 0 {
-			c.repeated = true
+		if c.origin == present && m.QoS > 0 && !m.finished && !m.replaced && !c.repeated && len(sh.listOlderShares(t, c)) == 0 {
+			c.repeated, c.Retain = true, false
 			sh.addCopy(c, sh.members[present].lane, present, c.mark.repeatAt(present.place))
+			c.Retain = m.Retain
 		}
 	}
 }

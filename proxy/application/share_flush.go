@@ -3,6 +3,7 @@ package application
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
@@ -26,13 +27,14 @@ func (sh *Share) Flush(ctx context.Context, switched []fsm.DeviceKey) bool {
 		return false
 	}
 	for i, key := range switched {
-		// After a skipped copy, a new number would let those that still wait in the lane follow the gap.
-		if last := sh.arrived[key]; !last.skipped || last.at != places[i] {
+		// A retry of the switch keeps the number, or messages that the device has would be repeated. After a skipped copy, a new
+		// number would also let those that still wait in the lane follow the gap.
+		if last := sh.arrived[key]; last.at != places[i] || !last.skipped && time.Since(last.noted) > 2*sh.srv.timers.hold {
 			gaps := slices.DeleteFunc(last.gaps, func(place fsm.Leg) bool {
 				l := sh.findLeg(place)
 				return l == nil || l.serves(places[i])
 			})
-			sh.noteArrival(key, arrival{at: places[i], number: sh.arrivals, gaps: gaps})
+			sh.noteArrival(key, arrival{at: places[i], number: sh.arrivals, gaps: gaps, noted: time.Now()})
 			sh.repeatWaiting(key)
 		}
 	}
@@ -44,6 +46,7 @@ func (sh *Share) Flush(ctx context.Context, switched []fsm.DeviceKey) bool {
 type arrival struct {
 	at      fsm.Place
 	number  uint64
+	noted   time.Time
 	skipped bool      // the former session has missed one of them, so it must get no later one
 	gaps    []fsm.Leg // the members with such sessions, also from earlier arrivals
 	repeats bool      // the next arrival has begun; see beginRepeats
