@@ -48,7 +48,7 @@ func (s *session) enterShare(topic []byte, places []fsm.Leg, err error) ([]fsm.L
 	// The order of the messages depends on their staying with one member.
 	const notJoined = 2
 	rank := func(p fsm.Leg) int {
-		_, joined := share.Member(p)
+		member, joined := share.Member(p)
 		switch l := s.findLeg(p); {
 		case isWrittenOff(t, p) && (l == nil || l.link == nil):
 			return 4
@@ -59,6 +59,8 @@ func (s *session) enterShare(topic []byte, places []fsm.Leg, err error) ([]fsm.L
 		case !joined:
 			return notJoined
 		case l.missed && !l.link.hasLasted(): // the shared topic may not be back there yet
+			return 1
+		case !l.link.hasLasted() && (member.AwayMicros != 0 || member.Held > 0): // older messages are about to come there
 			return 1
 		}
 		return 0

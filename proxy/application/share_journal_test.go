@@ -213,3 +213,20 @@ func TestOutdatedJournalDeletesNoNewerWrite(t *testing.T) {
 		wantText(t, findMember(w.share, "west").Warning, topic)
 	})
 }
+
+// The gateway fails while it holds a deletion, so the member does not count as outdated.
+func TestFillSpreadsNoValueWhoseDeletionIsDue(t *testing.T) {
+	runRefusals(t, func(t *testing.T, w *refusalWorld) {
+		w.west.write("groups/scene", "day", 1)
+		w.beginOutage()
+		w.east.write("groups/scene", "", 1)
+		w.changeGateway()
+		west := findMember(w.share, "west").Leg
+		w.share.mu.Lock()
+		w.share.members[w.share.findLeg(west)].noteFilled()
+		w.share.mu.Unlock()
+		w.endOutage()
+		w.north.locked(func() { wantEqual(t, "heard at north", w.north.heard, "day;;") })
+		w.west.locked(func() { wantEqual(t, "heard at west", w.west.heard, ";") })
+	})
+}

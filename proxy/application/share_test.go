@@ -475,6 +475,24 @@ func TestApplicationPublishesAtOneMember(t *testing.T) {
 	})
 }
 
+func TestApplicationAvoidsAMemberThatIsCatchingUp(t *testing.T) {
+	for _, behind := range []fsm.ClusterName{"east", "west"} {
+		runWorld(t, func(t *testing.T, w *world) {
+			w.Write(&fsm.RaiseFeatures{Level: fsm.Level7})
+			w.Write(&fsm.PutSharedTopic{Filter: "groups/#"})
+			note := &fsm.NoteSharedTopic{ID: w.Topology().SharedTopic("groups/#").ID}
+			for _, c := range w.Topology().Clusters {
+				if note.Members = append(note.Members, fsm.ShareMember{Leg: c.Legs()[0]}); c.Name == behind {
+					note.Members[len(note.Members)-1].AwayMicros = 1
+				}
+			}
+			w.Write(note)
+			w.connect(0, 0).publish(1, "groups/news", "hello")
+			map[fsm.ClusterName]*broker{"east": w.west, "west": w.east}[behind].link().expectMessage("hello")
+		})
+	}
+}
+
 func TestLeftoversAreNoSourceOfValues(t *testing.T) {
 	runShare(t, "groups/#", func(t *testing.T, _ *world, sh *Share, _ *broker) {
 		sh.mu.Lock()

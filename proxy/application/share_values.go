@@ -110,6 +110,7 @@ func (sh *Share) tryFill(l, source *leg) bool {
 		return false
 	}
 	plan := m.planFill(own, others, from.partial, sh.written)
+	plan.toMember, plan.toOthers = from.dropDeleted(plan.toMember), m.dropDeleted(plan.toOthers)
 	sh.sendValues(plan.toMember, source, func(to *leg) bool { return to == l })
 	sh.sendValues(plan.toOthers, l, func(to *leg) bool { return to != l && sh.members[to].Filled })
 	if !sh.flush(sh.ctx) || m.setbacks+from.setbacks != setbacks {
@@ -127,6 +128,13 @@ func (sh *Share) tryFill(l, source *leg) bool {
 		sh.log.Info("retained values of shared topic copied", "broker", l.name, "values", sent, "different", len(plan.undecided))
 	}
 	return true
+}
+
+// dropDeleted leaves out the values of a member whose deletion it has yet to get.
+func (m *member) dropDeleted(list []packet.Publish) []packet.Publish {
+	return slices.DeleteFunc(list, func(p packet.Publish) bool {
+		return len(p.Payload) > 0 && m.refused.topics[string(p.Topic)].deletes
+	})
 }
 
 // listBoth lists two members between two flushes, so that a value which is crossing is in both listings or in sh.touched.
