@@ -60,12 +60,12 @@ func (ls *loopState) leaveRefused(conn *event.Conn) {
 
 // keepNode gives a slow node more time to read the DISCONNECT of a session that has ended. It reports whether it owns the
 // connection from here on.
-func (g *Gateway) keepNode(conn *event.Conn) bool {
-	ls := g.loops[conn.Loop().Index()]
+func (g *Gateway) keepNode(node relay.SlowNode) bool {
+	ls := g.loops[node.Conn.Loop().Index()]
 	if ls.closing || len(ls.lingering) >= maxLingering {
 		return false
 	}
-	ls.linger(&lingeringConn{ls: ls, conn: conn}, g.cfg.ConnackTimeout)
+	ls.linger(&lingeringConn{ls: ls, conn: node.Conn}, g.cfg.ConnackTimeout)
 	return true
 }
 

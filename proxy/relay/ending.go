@@ -234,18 +234,21 @@ func (s *Session) tell() {
 	s.part()
 }
 
+// SlowNode is a node that has not closed on its DISCONNECT by the end of the session.
+type SlowNode struct{ Conn *event.Conn }
+
 // nodeKeeper is an Owner that can wait for a slow node after the session. If that node wrote to a closed socket, it would get
 // a reset before it has read the DISCONNECT, and publish the will.
 type nodeKeeper interface {
 	// KeepNode reports whether it has taken the connection over.
-	KeepNode(*event.Conn) bool
+	KeepNode(SlowNode) bool
 }
 
 // leaveNodeToOwner reports whether the node has yet to close on its DISCONNECT, and the owner waits for that.
 func (s *Session) leaveNodeToOwner() bool {
 	keeper, ok := s.owner.(nodeKeeper)
 	node := s.ends[ToDevice]
-	if !ok || !s.closing.open[ToDevice] || s.ended[ToDevice] || node.Held() > 0 || !keeper.KeepNode(node) {
+	if !ok || !s.closing.open[ToDevice] || s.ended[ToDevice] || node.Held() > 0 || !keeper.KeepNode(SlowNode{node}) {
 		return false
 	}
 	s.ended[ToDevice] = true

@@ -10,7 +10,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/turnout-mqtt/turnout/fsm"
-	"github.com/turnout-mqtt/turnout/proxy/event"
 	"github.com/turnout-mqtt/turnout/proxy/relay"
 )
 
@@ -33,7 +32,7 @@ type Table struct {
 	// for the Watcher. It may be nil.
 	NoteLeft func(*Session, relay.Stats, *Ending) string
 	// KeepNode may take over the connection to a node that is slow to close after a DISCONNECT. It may be nil.
-	KeepNode func(*event.Conn) bool
+	KeepNode func(relay.SlowNode) bool
 	// NoteAdopted is called on the loop of each new session, once the table lists it. It may be nil.
 	NoteAdopted func(*Session)
 	// NoteInherited and NoteReleased take the Watcher's place for a session that came from the previous process or went

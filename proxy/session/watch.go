@@ -1,9 +1,6 @@
 package session
 
-import (
-	"github.com/turnout-mqtt/turnout/proxy/event"
-	"github.com/turnout-mqtt/turnout/proxy/relay"
-)
+import "github.com/turnout-mqtt/turnout/proxy/relay"
 
 // Watcher is told when a device connects, with an empty reason, and once when it is no longer connected. The table
 // lists a session before the first call, and stops listing it before the second. A Watcher runs on the session's event
@@ -33,7 +30,9 @@ func (s *Session) Connected() bool {
 func (s *Session) NodeClosed(cause relay.Cause) { s.markLeft(relay.Stats{Cause: cause}) }
 
 // KeepNode passes the relay's question on to Table.KeepNode.
-func (s *Session) KeepNode(c *event.Conn) bool { return s.table.KeepNode != nil && s.table.KeepNode(c) }
+func (s *Session) KeepNode(c relay.SlowNode) bool {
+	return s.table.KeepNode != nil && s.table.KeepNode(c)
+}
 
 // markLeft stops counting and listing the session, and reports that once. It runs on the session's loop.
 func (s *Session) markLeft(st relay.Stats) {
