@@ -161,6 +161,7 @@ func (c *Carrier) Attach(a Arrival, pair *relay.Pair, answer []byte) []byte {
 		pair.Tally = pair.Tally.WithTap(n)
 	}
 	c.places.noteAnswer(a.At)
+	c.places.noteWindow(a.At, &connect, &connack)
 	believed := c.places.believeConnack(a.At, &connack)
 	// A device can be in the middle of a packet only after enhanced authentication. Its old session then waits.
 	if len(from) > 0 && pair.Framer.AtBoundary() {

@@ -72,7 +72,8 @@ func (s *source) advanceDrain() {
 	}
 	if gone && !s.feed.isIdle() && s.proof.hasDeliveredQueue() && s.link.in.atBoundary() {
 		// Group messages have come since. Waiting for the next connection would not end, because more come meanwhile.
-		s.proof.sealed, s.proof.ignored, s.feed.queue, s.feed.bytes = true, true, nil, 0
+		s.proof.sealed, s.proof.ignored = true, true
+		s.feed.discard()
 		t.layer.abandonIDs(&s.feed)
 	}
 	switch {

@@ -100,7 +100,7 @@ func (s *source) continueWithoutDevice() (passesOn bool) {
 	for id := range e.open {
 		s.passAck(mqtt.AppendAck(nil, mqtt.PUBACK, id))
 	}
-	s.feed.queue, s.feed.bytes = nil, 0
+	s.feed.discard()
 	s.t.layer.abandonIDs(&s.feed)
 	if p.stage == echoing && s != s.t.holder && s.t.carrier.tables.Topology().Features >= fsm.Level7 {
 		e.passedOn = e.marker

@@ -69,6 +69,7 @@ type feed struct {
 	send     func([]byte) // to the broker
 	queue    []piece
 	bytes    int       // of queue
+	numbered int       // pieces of queue that have a packet identifier
 	open     int       // packet identifiers that the device has yet to complete
 	progress time.Time // of the last delivery or acknowledgement
 	blocking bool      // later feeds wait for this one
@@ -81,14 +82,18 @@ type feed struct {
 
 func (f *feed) push(p piece) {
 	f.queue, f.bytes = append(f.queue, p), f.bytes+len(p.data)+pieceOverhead
+	f.numbered += min(1, int(p.id))
 }
 
 func (f *feed) pop() piece {
 	p := f.queue[0]
 	f.queue[0] = piece{}
 	f.queue, f.bytes = f.queue[1:], f.bytes-len(p.data)-pieceOverhead
+	f.numbered -= min(1, int(p.id))
 	return p
 }
+
+func (f *feed) discard() { f.queue, f.bytes, f.numbered = nil, 0, 0 }
 
 // moveToFront lets a whole packet overtake those before it.
 func (f *feed) moveToFront(i int) {

@@ -81,7 +81,8 @@ func (t *transfer) noteSharedTopics(p piece) {
 
 // reportGaps runs at every step, because the tables may learn of a loss after the messages have come.
 func (t *transfer) reportGaps() {
-	hasTwoQueues := t.resumed || len(t.sources) > 1 || slices.ContainsFunc(t.sources, (*source).hasFailed)
+	hasFailed := slices.ContainsFunc(t.sources, (*source).hasFailed)
+	hasTwoQueues, overtakes := t.resumed || len(t.sources) > 1 || hasFailed, t.unordered && (hasFailed || !t.isSwitched())
 	if len(t.gaps) == 0 || !hasTwoQueues {
 		return
 	}
@@ -94,7 +95,7 @@ func (t *transfer) reportGaps() {
 			isEmptied := s.denies && (s.wasDown || s.retried) && len(t.sources) > 1
 			return isEmptied || t.hasGap(topo, shared, s.place)
 		}
-		if slices.ContainsFunc(t.sources, hasGap) || t.resumed && t.hasGap(topo, shared, t.arrival.At) {
+		if overtakes || slices.ContainsFunc(t.sources, hasGap) || t.resumed && t.hasGap(topo, shared, t.arrival.At) {
 			t.gaps[shared.ID] = true
 			t.layer.beginAlignment(shared)
 			t.carrier.gaps.add(time.Now(), shared.ID, t.arrival.Owner.Key)

@@ -22,6 +22,7 @@ type layer struct {
 	connack    []byte // until the device gets it
 	fromTarget splitter
 	target     feed
+	held       heldMessages
 	overlap    overlap
 	alignment  alignment
 	received   int   // messages of the target
@@ -133,6 +134,7 @@ func (l *layer) routeFromTarget(p piece) {
 		l.inject(mqtt.AppendAck(nil, mqtt.PUBCOMP, p.id))
 	case p.kind == mqtt.PUBLISH, p.kind == mqtt.PUBREL:
 		l.noteAligned(&l.target, p)
+		l.noteHeld(p)
 		l.add(&l.target, p)
 	case p.kind == 0, p.more:
 		p.id = 0 // of the device's own messages

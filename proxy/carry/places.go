@@ -19,6 +19,7 @@ type places struct {
 	failing  atomic.Bool // outages is not empty
 	dialects map[fsm.Place]dialect
 	truthful sync.Map // has the fsm.Place of each broker whose Session Present can be believed
+	windows  sync.Map // fsm.Place → int; see noteWindow
 }
 
 type outage struct{ since, tried time.Time }

@@ -302,7 +302,8 @@ func (s *source) leave(outcome fsm.CarryOutcome) {
 			l.out = nil // a CONNECT that has not left yet
 		}
 	}
-	s.feed.queue, s.feed.bytes, s.feed.ended, s.releases = nil, 0, true, nil
+	s.feed.discard()
+	s.feed.ended, s.releases = true, nil
 	s.enter(leaving)
 	t.carrier.log.Debug("old session left", "device", t.arrival.Owner.Key, "outcome", s.outcome, "err", err)
 }

@@ -14,6 +14,7 @@ type timing struct {
 	login    time.Duration // a source may take to accept or refuse the device's credentials
 	greeting time.Duration // the CONNACK waits for the switch or a source that seems dead; also linger for the holder
 	slow     time.Duration // the device waits for a silent broker or for the switch
+	blind    time.Duration // newer messages wait for an idle source once the target's window is full, at least
 	outage   time.Duration // newer messages wait for a source that is down or silent, from the first failure on
 	retry    time.Duration // between two attempts at a source, at least
 	giveUp   time.Duration // a source may be silent; TCP needs that long to get through a full accept queue
@@ -30,7 +31,7 @@ func defaultTiming() timing {
 		tick: 50 * time.Millisecond, login: time.Second, greeting: 250 * time.Millisecond, slow: 3 * time.Second,
 		outage: 10 * time.Second, retry: 500 * time.Millisecond, giveUp: 45 * time.Second, ack: 30 * time.Second,
 		hold: 5 * time.Minute, pause: 100 * time.Millisecond, settle: time.Second, linger: time.Second,
-		lifetime: 15 * time.Minute,
+		lifetime: 15 * time.Minute, blind: time.Second,
 	}
 }
 

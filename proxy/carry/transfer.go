@@ -162,8 +162,8 @@ func (t *transfer) admit() {
 	})
 }
 
-// limitHolding gives up the order of messages if keeping it would starve the device. While the target is not read, its
-// PUBACKs and PINGRESPs wait too.
+// limitHolding gives up the order of messages if keeping it would starve the device or overflow its queue. While the target
+// is not read, its PUBACKs and PINGRESPs wait too.
 func (t *transfer) limitHolding() {
 	switch {
 	case !t.layer.target.isFull():
@@ -172,7 +172,7 @@ func (t *transfer) limitHolding() {
 		t.fullSince = t.loop.Now()
 	}
 	waits := &t.carrier.timing
-	t.unordered = t.unordered || t.hasPassed(waits.slow, t.fullSince) || t.hasPassed(waits.hold, t.greeted)
+	t.unordered = t.unordered || t.hasPassed(waits.slow, t.fullSince) || t.hasPassed(waits.hold, t.greeted) || t.risksOverflow()
 }
 
 // blameLastStep notes what the transfer did before the target closed a connection that the device had not left.

@@ -85,7 +85,7 @@ func newWorld(t testing.TB, v mqtt.Version, qos byte) *world {
 	w.carrier = New(w.tables.Tables, w, brokers, slog.New(slog.DiscardHandler))
 	w.carrier.timing = timing{
 		tick: soon / 2, settle: soon, login: never, greeting: never, slow: never, outage: never, retry: never,
-		giveUp: never, ack: never, hold: never, linger: never, lifetime: never,
+		giveUp: never, ack: never, hold: never, linger: never, lifetime: never, blind: never,
 	}
 	group, err := event.New(event.Options{Loops: 1})
 	w.check(err)
