@@ -151,7 +151,7 @@ func (l *layer) routeFromTarget(p piece) {
 // reports whether p is such a message.
 func (l *layer) hideMessage(p piece) bool {
 	head, _ := mqtt.ParsePublishHead(p.data)
-	if unasked := head.Retain && l.hidesRetained; !unasked && !isMarker(head.Topic) && !l.isOutdated(p) {
+	if unasked := head.Retain && l.isUnasked(head.Topic); !unasked && !isMarker(head.Topic) && !l.isOutdated(p) {
 		return false
 	}
 	l.acknowledgeHidden(p)

@@ -10,9 +10,10 @@ import (
 
 // Subscription options (5.0 §3.8.3.1).
 const (
-	optionQoS            = 0x03
-	optionRetainHandling = 0x30
-	optionNoRetained     = 0x20
+	optionQoS               = 0x03
+	optionRetainAsPublished = 0x08
+	optionRetainHandling    = 0x30
+	optionNoRetained        = 0x20
 )
 
 // restore is the state of the device's subscriptions at the target.
@@ -26,6 +27,8 @@ type restore struct {
 	denied   bool // the target has refused one
 	qos2     bool // the old session may deliver with QoS 2
 	doubted  bool // a source has ended before it delivered all
+
+	wantsValues bool // see mayHaveMissed
 }
 
 type sentFilter struct {
@@ -53,6 +56,10 @@ func (t *transfer) subscribeAtTarget(subs []fsm.Subscription, complete bool) {
 		id := uint16(math.MaxUint16 - i) // far from those that devices begin with
 		r.waiting = append(r.waiting, sentFilter{sub, id})
 		f := mqtt.Filter{Filter: sub.Filter, Options: sub.Options&^optionRetainHandling | optionNoRetained, ID: sub.ID}
+		if t.mayHaveMissed(sub) {
+			f.Options &^= optionRetainHandling
+			t.askForValues()
+		}
 		t.layer.inject(mqtt.AppendFilter(nil, t.connect.Version, id, f))
 	}
 }

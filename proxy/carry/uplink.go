@@ -14,6 +14,7 @@ type uplink struct {
 	toTarget   []byte // for the next write
 	injected   []byte // the transfer's own packets, which wait for the end of the device's current one
 	heard      bool   // the device has sent something other than a DISCONNECT since its CONNACK
+	subscribes bool   // it has sent a SUBSCRIBE
 	closeDue   bool   // the device has ended its stream
 	left       bool   // the target has been sent a DISCONNECT, or the end of the stream
 
@@ -70,7 +71,7 @@ func (l *layer) routeFromDevice(p piece) {
 		}
 		delete(l.published, p.id)
 	case mqtt.SUBSCRIBE:
-		l.hidesRetained = false
+		l.hidesRetained, l.subscribes = false, true
 	case mqtt.PINGREQ:
 		l.pings++
 	case mqtt.DISCONNECT:

@@ -1,0 +1,51 @@
+package carry
+
+import (
+	"testing"
+
+	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/proxy/mqtt"
+)
+
+func TestFailoverBringsTheValuesOfSharedGroups(t *testing.T) {
+	for name, tc := range map[string]struct {
+		options      byte
+		isDown, want bool
+	}{
+		"a failover":                 {1, true, true},
+		"a move":                     {1, false, false},
+		"the device wants no values": {1 | optionNoRetained, true, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			forVersions(t, 1, func(w *world) {
+				w.tables.Write(&fsm.PutSharedTopic{Filter: "rooms/+/scene"})
+				subs := []fsm.Subscription{{Filter: "rooms/#", Options: tc.options}}
+				w.Note(fsm.SessionChange{Owner: pump, At: w.place("west"), Connect: true, Reset: true, Subscribe: subs}, nil)
+				w.shorten(&w.carrier.timing.outage)
+				if tc.isDown {
+					w.stopWest()
+				}
+				device, east := w.arrive("east", false)
+				if !tc.isDown {
+					w.resume("west").send(w.connack(true, 0))
+				}
+				asked := east.grant(1).Options&optionRetainHandling == 0
+				if w.connect.Version == mqtt.V5 && asked != tc.want {
+					w.Fatalf("the SUBSCRIBE asks for values: %t", asked)
+				}
+				if device.expect(w.connack(true, 0)); !asked {
+					return
+				}
+				makeValue := func(id uint16, topic string) []byte {
+					return mqtt.AppendPublish(nil, w.connect.Version, mqtt.Publish{Topic: []byte(topic), QoS: 1, ID: id, Retain: true})
+				}
+				east.send(makeValue(1, "rooms/1/local"), makeValue(2, "rooms/1/scene"))
+				if east.expect(acked(mqtt.PUBACK, 1)); tc.want {
+					device.expect(makeValue(2, "rooms/1/scene"))
+				} else {
+					east.expect(acked(mqtt.PUBACK, 2))
+				}
+			})
+		})
+	}
+}
