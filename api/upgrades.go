@@ -63,8 +63,8 @@ func (a *API) upgradeGateway(ctx context.Context, in *upgradeInput) (*upgradeAns
 	out.Body.Gateway = in.Gateway
 	silent := a.opts.Sessions.CountSessions(ctx).Missing // gossip may not know yet that a gateway has died
 	out.Body.Warning = client.UpgradeWarning(a.opts.Gateways.ListGateways(), silent, in.Gateway)
-	if out.Body.Warning != "" && len(a.tables.Topology().SharedTopics) > 0 {
-		out.Body.Warning += ". If it is lost already, shared topics forget which retained values a broker has missed since then"
+	if t := a.tables.Topology(); out.Body.Warning != "" && len(t.SharedTopics) > 0 && len(t.Gateways) > 1 {
+		out.Body.Warning += ". If a broker of a shared topic is down too, it may keep retained values that the others have deleted"
 	}
 	var err error
 	if in.DryRun {

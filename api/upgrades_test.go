@@ -64,6 +64,25 @@ func TestUpgradeRequests(t *testing.T) {
 	}
 }
 
+func TestUpgradeWithoutAQuorumWarnsOfSharedTopics(t *testing.T) {
+	g := newRig(t, withTokens(t), func(o *api.Options) { o.Upgrader = &upgrader{} })
+	for _, step := range []struct {
+		change fsm.Command
+		warns  bool
+	}{
+		{&fsm.RaiseFeatures{Level: fsm.Level7}, false},
+		{&fsm.PutSharedTopic{Filter: "groups/#"}, true},
+		{&fsm.RemoveGateway{ID: "gw-c"}, true},
+		{&fsm.RemoveGateway{ID: "gw-b"}, false},
+	} {
+		g.must(t, step.change)
+		_, _, body := g.do(t, call{method: "POST", path: "/v1/gateways/gw-a/upgrade?dry_run=true", token: adminToken})
+		if strings.Contains(body, "shared topic") != step.warns {
+			t.Errorf("after %T: %s", step.change, body)
+		}
+	}
+}
+
 func TestAwaitUpgradeGivesUp(t *testing.T) {
 	g := newRig(t, func(o *api.Options) { o.Upgrader = &upgrader{err: api.ErrUnreachable} })
 	_, err := g.client(t, "").AwaitUpgrade(t.Context(), "gw-b", "of-gw-b", time.Millisecond)

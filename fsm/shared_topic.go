@@ -54,7 +54,8 @@ type ShareMember struct {
 	Held uint64 `cbor:"8,keyasint,omitempty"`
 	// AwayMicros is when its outage began, in Unix microseconds. It is 0 once a gateway has fetched its queue.
 	AwayMicros int64 `cbor:"9,keyasint,omitempty"`
-	// Unrecorded says that the gateway knows of writes for this broker that [SharedTopic.Writes] has no room for.
+	// Unrecorded says that [SharedTopic.Writes] may lack writes for this broker: it has no room for them, or the broker is
+	// away and the gateway has not written its last note.
 	Unrecorded bool `cbor:"10,keyasint,omitempty"`
 	// OnlyReceives says that the broker lacks MQTT 5, so its own messages do not cross.
 	OnlyReceives bool `cbor:"11,keyasint,omitempty"`

@@ -64,8 +64,9 @@ at a refusing broker, and that the gateway did not see, stays as a conflict.
 
 The gateways replicate the topics and checksums of those values, and of all that cross during an outage, so that the next
 one can go on. Each shared filter has 4 MiB for that, or about 33,000 topics of 30 bytes; values that no broker lacks
-get half of that room. Beyond it, the next gateway raises shared_topic_loss. It does not learn of changes from the last
-second before a crash, or of those that still waited for a quorum.
+get half of that room. Beyond it, the next gateway raises shared_topic_loss. So it does if the previous one has crashed
+or lacked a quorum while a broker was down, or if it finds a broker down whose outage nobody has recorded. The values of
+the others then replace those of that broker. Values that only this broker has stay there as conflicts.
 
 "turnout topic show" warns of conflicts, refused values and missed deletions.`
 	return c

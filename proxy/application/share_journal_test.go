@@ -100,6 +100,34 @@ func TestNextGatewayReportsAFullJournal(t *testing.T) {
 	}
 }
 
+func TestNextGatewayDoubtsWhatWasMissedWithoutAQuorum(t *testing.T) {
+	for name, tc := range map[string]struct{ before, during error }{
+		"with a quorum":          {},
+		"lost before the outage": {before: fsm.ErrNoLeader, during: fsm.ErrNoLeader},
+		"lost in the outage":     {during: fsm.ErrNoLeader},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runRefusals(t, func(t *testing.T, w *refusalWorld) {
+				w.AddGateway(1)
+				w.AddGateway(2)
+				w.west.write("groups/scene", "day", 1)
+				w.Refuse(tc.before)
+				w.beginOutage()
+				w.Refuse(tc.during)
+				w.east.write("groups/scene", "", 1)
+				w.changeGateway()
+				w.Refuse(nil)
+				w.endOutage()
+				west := findMember(w.share, "west")
+				wantEqual(t, "told", strings.Contains(west.Loss, "could not record"), tc.during != nil)
+				wantEqual(t, "the value is named", strings.Contains(west.Warning, "groups/scene"), tc.during != nil)
+				w.north.locked(func() { wantEqual(t, "heard at north", w.north.heard, "day;;") })
+				wantEqual(t, "loss at north", findMember(w.share, "north").Loss, "")
+			})
+		})
+	}
+}
+
 func TestMissedValueFollowsItsDevice(t *testing.T) {
 	const topic = "devices/w/note"
 	for _, origin := range []string{"east", "north"} {

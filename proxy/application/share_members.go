@@ -52,6 +52,7 @@ type member struct {
 	refused        refusedValues
 	refusal        lastRefusal
 	hold           holdNotice
+	handOver       handOver
 	fillProblem    string
 	warning        string
 
@@ -93,10 +94,7 @@ func (sh *Share) addMember(l *leg) {
 		sh.noteLoss(m, fmt.Sprintf("may have missed messages: the previous gateway held about %d for it", m.Held))
 		m.Missed, m.Held = m.Missed+m.Held, 0
 	}
-	if m.refused.journal = &sh.journal; m.Unrecorded {
-		sh.noteLoss(m, "may keep outdated retained values: the previous gateway could not record all changes; publish them again")
-		m.Unrecorded = false
-	}
+	m.refused.journal, m.Unrecorded, m.handOver.unread = &sh.journal, false, joined
 	m.Outdated = m.Outdated || !joined
 	l.owesClean = !joined && !m.founder // a session from an earlier membership would replay old messages
 	sh.members[l] = m
@@ -108,6 +106,8 @@ func (sh *Share) noteLink(k *link) {
 	if m == nil {
 		return
 	}
+	sh.checkHandOver(k.leg, m)
+	m.handOver = handOver{}
 	if m.left = (time.Time{}); k.leg.tried && (m.late || !k.leg.isFlapping()) { // a fight with another gateway is no outage
 		m.left = m.moved
 	}
@@ -253,6 +253,9 @@ func (sh *Share) writeMembers(ctx context.Context) (wrote, more bool) {
 	stored := sh.findStored(sh.srv.opts.Tables.Topology())
 	sh.mu.Lock()
 	note := &fsm.NoteSharedTopic{ID: sh.topic.ID, Stop: sh.stopReason}
+	for l, m := range sh.members {
+		sh.checkHandOver(l, m)
+	}
 	sh.readJournal()
 	sh.addWrites(note, cmp.Or(stored, sh.topic).Writes)
 	more = len(sh.journal.changed) > 0
@@ -266,6 +269,7 @@ func (sh *Share) writeMembers(ctx context.Context) (wrote, more bool) {
 			if hasSource && state.Unrecorded && !m.refused.isEmpty() { // the next gateway must find the topics by a fill
 				state.Filled, state.Outdated = false, true
 			}
+			state.Unrecorded = state.Unrecorded || m.AwayMicros != 0 && !sh.closing // see share_unrecorded.go
 			note.Members = append(note.Members, state)
 		}
 	}
