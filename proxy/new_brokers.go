@@ -44,7 +44,7 @@ func (b *newBrokers) followTopology(now time.Time, t *fsm.Topology, current bool
 	}
 	until := map[fsm.Leg]time.Time{}
 	for leg, at := range b.added {
-		if lacksSubscriber(t, leg) {
+		if lacksSubscriber(t, leg) || b.risksRepeats(t, leg) {
 			until[leg] = at.Add(maxSubscriberWait)
 		} else if b.servesApplications {
 			until[leg] = at.Add(cleanSubscriberWait)
@@ -86,6 +86,13 @@ func lacksSubscriber(t *fsm.Topology, leg fsm.Leg) bool {
 		return state == nil || !state.Subscribed
 	}
 	return c != nil && (slices.ContainsFunc(t.SharedTopics, topicLacks) || slices.ContainsFunc(t.Applications, applicationLacks))
+}
+
+// risksRepeats reports whether applications would hear a broker's first shared messages twice. Because clocks differ, an
+// application skips the copies of a message only if it had subscribed at the origin a second earlier.
+func (b *newBrokers) risksRepeats(t *fsm.Topology, leg fsm.Leg) bool {
+	isShared := func(s *fsm.SharedTopic) bool { return s.Stopped == "" && t.Joins(s, leg) }
+	return (b.servesApplications || len(t.Applications) > 0) && slices.ContainsFunc(t.SharedTopics, isShared)
 }
 
 // holdsDevices may be called by any goroutine.

@@ -10,6 +10,10 @@ import (
 
 func TestNewBrokerHoldsDevicesForItsSubscribers(t *testing.T) {
 	share := func(w *tables.Tables, _ fsm.Leg) { w.Write(&fsm.PutSharedTopic{Filter: "groups/#"}) }
+	join := func(w *tables.Tables, leg fsm.Leg) {
+		share(w, leg)
+		w.Write(&fsm.NoteSharedTopic{ID: 1, Members: []fsm.ShareMember{{Leg: leg}}})
+	}
 	subscribe := func(left int64, done bool) func(*tables.Tables, fsm.Leg) {
 		return func(w *tables.Tables, leg fsm.Leg) {
 			w.Write(&fsm.PutApplication{Application: fsm.Application{
@@ -23,16 +27,14 @@ func TestNewBrokerHoldsDevicesForItsSubscribers(t *testing.T) {
 		listener, replayed bool
 		want               time.Duration
 	}{
-		"a shared topic": {prepare: share, want: maxSubscriberWait},
-		"it has joined": {prepare: func(w *tables.Tables, leg fsm.Leg) {
-			share(w, leg)
-			w.Write(&fsm.NoteSharedTopic{ID: 1, Members: []fsm.ShareMember{{Leg: leg}}})
-		}},
-		"the gateway starts": {prepare: share, replayed: true},
-		"an application":     {prepare: subscribe(0, false), want: maxSubscriberWait},
-		"it is away":         {prepare: subscribe(1, false)},
-		"it has subscribed":  {prepare: subscribe(0, true)},
-		"clean sessions":     {prepare: subscribe(0, true), listener: true, want: cleanSubscriberWait},
+		"a shared topic":                   {prepare: share, want: maxSubscriberWait},
+		"it has joined":                    {prepare: join},
+		"applications could hear it twice": {prepare: join, listener: true, want: maxSubscriberWait},
+		"the gateway starts":               {prepare: share, replayed: true},
+		"an application":                   {prepare: subscribe(0, false), want: maxSubscriberWait},
+		"it is away":                       {prepare: subscribe(1, false)},
+		"it has subscribed":                {prepare: subscribe(0, true)},
+		"clean sessions":                   {prepare: subscribe(0, true), listener: true, want: cleanSubscriberWait},
 	} {
 		w := tables.New(t, fsm.Policy{Kind: fsm.PolicyRefuse})
 		w.Write(&fsm.RaiseFeatures{Level: fsm.Level7})
