@@ -18,7 +18,7 @@ const (
 	// backlog is more than the fixed windows of RabbitMQ and EMQX, whose rate a pause would limit.
 	backlog  = 100
 	busyTime = time.Second
-	paceTime = 100 * time.Millisecond // over which a link measures the rate of PUBACKs
+	paceTime = 100 * time.Millisecond // for which a link counts as limited by its window
 )
 
 // gatherReads saves system calls under load. Peers write each packet by itself, and a gateway that keeps up would
@@ -63,26 +63,21 @@ func (k *link) limitPause() time.Duration {
 	if !k.leg.isBusy() {
 		return 0
 	}
-	return k.pace.limitPause(time.Now(), k.progress, k.window)
+	return k.pace.limitPause(time.Now(), k.waiting.len())
 }
 
 // pace keeps pauses from limiting the copies of a shared topic. A link sends at most one window for each pause, and
-// brokers have small ones. So a pause must end well before the broker, at its recent rate, has worked through the window.
-type pace struct {
-	since   time.Time
-	pubacks uint64 // until then
-	limit   time.Duration
-}
+// brokers have small ones. So it does not sleep while copies wait for room in the window, or have just done so.
+type pace struct{ crowded time.Time }
 
-func (p *pace) limitPause(now time.Time, pubacks uint64, window int) time.Duration {
-	if passed := now.Sub(p.since); passed >= paceTime {
-		perWindow := min(passed, busyTime) * time.Duration(window) / time.Duration(max(1, pubacks-p.pubacks))
-		*p = pace{since: now, pubacks: pubacks, limit: oneTurn}
-		if perWindow >= 4*maxGather {
-			p.limit = maxGather
-		}
+func (p *pace) limitPause(now time.Time, waiting int) time.Duration {
+	if waiting > 0 {
+		p.crowded = now
 	}
-	return p.limit
+	if now.Sub(p.crowded) < paceTime {
+		return oneTurn
+	}
+	return maxGather
 }
 
 // limitPause lets the application's packets collect if it owes PUBACKs to busy legs, and to no others. The caller holds s.mu.
