@@ -129,9 +129,12 @@ func isSameMembers(t *fsm.Topology, topic *fsm.SharedTopic, members []client.Sha
 
 // raiseAlarms reports the topics that this gateway carries. A stopped one has no gateway, so all report it.
 func (c *Carrier) raiseAlarms(t *fsm.Topology) {
-	var stopped, degraded, losses, reordered []string
+	var stopped, degraded, losses, reordered alarmText
 	shares, before, named := c.listShares(), c.degraded, c.losses
 	c.degraded, c.losses = map[uint64]time.Time{}, map[uint64][]application.MemberStatus{}
+	if c.stranded.Load() && len(t.SharedTopics) > 0 {
+		degraded.add("", "this gateway can use no broker, so others copy its topics; check its credentials, network and upstream.allow")
+	}
 	for _, topic := range t.SharedTopics {
 		var status application.ShareStatus
 		if share := shares[topic.ID]; share != nil {
@@ -140,27 +143,24 @@ func (c *Carrier) raiseAlarms(t *fsm.Topology) {
 		described := describeShare(status)
 		switch {
 		case topic.Stopped != "" || described.State == stateStopped:
-			stopped = append(stopped, fmt.Sprintf("%q: %s", topic.Filter, cmp.Or(topic.Stopped, described.Problem)))
+			stopped.add(topic.Filter, fmt.Sprintf("%q: %s", topic.Filter, cmp.Or(topic.Stopped, described.Problem)))
 		case described.State == stateDegraded:
 			if c.degraded[topic.ID] = cmp.Or(before[topic.ID], time.Now()); time.Since(c.degraded[topic.ID]) >= alarmDelay {
-				degraded = append(degraded, fmt.Sprintf("%q at %s", topic.Filter, described.Problem))
+				degraded.add(topic.Filter, fmt.Sprintf("%q at %s", topic.Filter, described.Problem))
 			}
 		}
 		if devices, more := c.ListReordered(topic.ID); len(devices) > 0 {
-			reordered = append(reordered, describeReordered(topic.Filter, devices, more))
+			reordered.add(topic.Filter, describeReordered(topic.Filter, devices, more))
 		}
 		c.losses[topic.ID] = listLosses(topic, status.Members, named[topic.ID])
 		for _, m := range c.losses[topic.ID] {
-			losses = append(losses, describeLoss(topic, &m, shares[topic.ID] != nil))
+			losses.add(topic.Filter, describeLoss(topic, &m, shares[topic.ID] != nil))
 		}
 	}
-	if c.stranded.Load() && len(t.SharedTopics) > 0 {
-		degraded = append(degraded, "this gateway can use no broker, so others copy its topics; check its credentials, network and upstream.allow")
-	}
-	c.Peer.SetAlarm(peer.AlarmShareStopped, joinFew(stopped))
-	c.Peer.SetAlarm(peer.AlarmShareMember, joinFew(degraded))
-	c.Peer.SetAlarm(peer.AlarmShareLoss, joinFew(losses))
-	c.Peer.SetAlarm(peer.AlarmShareOrder, joinFew(reordered))
+	c.Peer.SetAlarm(peer.AlarmShareStopped, stopped.String())
+	c.Peer.SetAlarm(peer.AlarmShareMember, degraded.String())
+	c.Peer.SetAlarm(peer.AlarmShareLoss, losses.String())
+	c.Peer.SetAlarm(peer.AlarmShareOrder, reordered.String())
 }
 
 func describeReordered(filter string, devices []fsm.DeviceKey, more bool) string {
@@ -174,10 +174,26 @@ func describeReordered(filter string, devices []fsm.DeviceKey, more bool) string
 	return fmt.Sprintf("%q: messages that a broker missed may have come out of order to %s", filter, strings.Join(names, ", "))
 }
 
-func joinFew(texts []string) string {
+// alarmText has the details of the first few problems, and the filters of all others.
+type alarmText struct {
+	details, filters []string
+	more             int
+}
+
+func (a *alarmText) add(filter, detail string) {
 	const shown = 3
-	if len(texts) > shown {
-		texts = append(texts[:shown:shown], fmt.Sprintf("and %d more", len(texts)-shown))
+	if len(a.details) < shown {
+		a.details = append(a.details, detail)
+		return
 	}
-	return strings.Join(texts, "; ")
+	a.more++
+	a.filters = slices.Compact(append(a.filters, fmt.Sprintf("%.128q", filter)))
+}
+
+func (a *alarmText) String() string {
+	text := strings.Join(a.details, "; ")
+	if a.more > 0 {
+		text += fmt.Sprintf("; and %d more on %s", a.more, strings.Join(a.filters, ", "))
+	}
+	return text
 }
