@@ -1,6 +1,7 @@
 package application
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -115,11 +116,10 @@ func (t *transfer) end() {
 func (k *link) failTransfers(why error) {
 	lost := makeUnavailable(k.leg.name + ": " + why.Error())
 	for _, t := range k.inFlight {
-		if t.message != nil {
-			t.message.broken = true
-		}
-		if k.alone && k.session.legsCtx.Err() == nil {
-			t.settle(outcome{lost.code, reasonBroker, k.leg.name + " closes the connection when it gets this message"})
+		if m := t.message; m != nil {
+			if m.broken = true; k.alone && m.breaks > 0 && k.session.legsCtx.Err() == nil {
+				t.settle(k.blameMessage(m))
+			}
 		}
 		t.settle(lost)
 	}
@@ -154,9 +154,13 @@ func (k *link) sendWaiting() {
 			t.end()
 			continue
 		}
-		if failure := k.checkPublish(&p); failure.reason != "" {
+		poison, isSuspect := k.screenCopy(t.message)
+		if failure := cmp.Or(k.checkPublish(&p), poison); failure.reason != "" {
 			t.settle(failure)
 			continue
+		}
+		if isSuspect && !isOff(k.offers.MaximumQOS) {
+			p.QoS = 1 // only a PUBACK clears it
 		}
 		if k.out.isFull() || p.QoS > 0 && len(k.inFlight) >= k.window {
 			return
@@ -165,7 +169,7 @@ func (k *link) sendWaiting() {
 			k.session.outbound.lacksRoom = true
 			return
 		}
-		alone := t.message.breaks == maxSends-1
+		alone := isSuspect || t.message.breaks == maxSends-1
 		if len(k.inFlight) > 0 && (alone || k.alone) {
 			return
 		}
@@ -231,6 +235,9 @@ func (k *link) settleTransfer(ack packet.Ack) {
 	delete(k.inFlight, ack.ID)
 	if k.progress++; k.leaving {
 		k.session.changed.Broadcast()
+	}
+	if k.alone {
+		k.clearSuspicion(t.message)
 	}
 	o := outcome{code: ack.Code()}
 	if o.code >= mqtt.CodeUnspecifiedError {

@@ -116,7 +116,7 @@ func (b *broker) answerPacket(p *peer, r received) (reply []byte, handled bool) 
 		}
 		return reply, true
 	case t == mqtt.PUBLISH && b.store != nil:
-		return b.store.answerPublish(r), true
+		return b.store.answerPublish(p, r), true
 	case t == mqtt.DISCONNECT:
 		p.Close()
 	}

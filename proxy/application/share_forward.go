@@ -26,6 +26,7 @@ type crossing struct {
 	mark           mark
 	rivalled       time.Time  // if set, the origin gets the message too; see Share.findRival
 	overtaken      *lastWrite // see Share.findOvertaken
+	hazards        packet.Hazards
 	number         uint64
 	cost           int
 	copies         []*message
@@ -108,7 +109,7 @@ func (sh *Share) hasCrossed(c *crossing, m mark) bool {
 
 func (sh *Share) addCrossing(c *crossing) {
 	sh.arrivals++
-	c.number = sh.arrivals
+	c.number, c.hazards = sh.arrivals, c.FindHazards()
 	sh.crossings.push(c)
 	sh.heldBytes += c.cost
 	c.origin.unacked++

@@ -51,6 +51,7 @@ type member struct {
 	left           time.Time           // when the outage before this link began; zero without one
 	refused        refusedValues
 	refusal        lastRefusal
+	poisons        poisons
 	hold           holdNotice
 	handOver       handOver
 	fillProblem    string

@@ -1,6 +1,7 @@
 package application
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -15,11 +16,18 @@ type valueStore struct {
 	values   map[string]packet.Publish
 	denies   bool
 	refusals int
+	closesOn string // the start of a payload
+	closings int
 	heard    string // the payloads that subscribers get from the gateway, each followed by a semicolon
 }
 
-func (s *valueStore) answerPublish(r received) []byte {
+func (s *valueStore) answerPublish(from *peer, r received) []byte {
 	p, _ := packet.ParsePublish(r.Header, r.body, mqtt.V5)
+	if s.closesOn != "" && strings.HasPrefix(string(p.Payload), s.closesOn) {
+		s.closings++
+		from.Close()
+		return nil
+	}
 	ack := packet.Ack{Type: mqtt.PUBACK, ID: p.ID}
 	if s.denies {
 		s.refusals, ack.Codes = s.refusals+1, []byte{mqtt.CodeNotAuthorized}

@@ -11,7 +11,9 @@ import (
 
 // Identifiers of properties (§2.2.2.2).
 const (
+	propPayloadFormat = 0x01
 	propMessageExpiry = 0x02
+	propResponseTopic = 0x08
 	propUser          = 0x26
 )
 
