@@ -89,6 +89,8 @@ type ApplicationLeg struct {
 	Leftover bool `cbor:"7,keyasint,omitempty"`
 	// MoreSlots is how many of the slots after Slot belong to the leg too. Level7.
 	MoreSlots uint16 `cbor:"8,keyasint,omitempty"`
+	// GroupsSince is a time from which the broker has had all $share filters, in Unix milliseconds; 0 if none is known. Level7.
+	GroupsSince int64 `cbor:"9,keyasint,omitempty"`
 }
 
 // HasQueue reports whether the record knows that the broker of one of its legs may have messages for the application.

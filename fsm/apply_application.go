@@ -31,7 +31,7 @@ func (*PutApplication) Kind() Kind { return KindPutApplication }
 func (*RemoveApplication) Kind() Kind { return KindRemoveApplication }
 
 func (c *PutApplication) features() Features {
-	isNewer := func(l ApplicationLeg) bool { return l.At != 0 || l.Leftover || l.MoreSlots != 0 }
+	isNewer := func(l ApplicationLeg) bool { return l.At != 0 || l.Leftover || l.MoreSlots != 0 || l.GroupsSince != 0 }
 	if c.Amend || c.Application.Reordered != 0 || slices.ContainsFunc(c.Application.Legs, isNewer) {
 		return Level7
 	}
@@ -203,7 +203,7 @@ func (t *Topology) mergeApplications(running []*Application) {
 				a.Legs[j].At = 0
 			}
 			if t.Features < Level7 {
-				a.Legs[j].MoreSlots = 0
+				a.Legs[j].MoreSlots, a.Legs[j].GroupsSince = 0, 0
 			}
 		}
 		_ = t.setApplication(a) // beyond the limits, the application is told that it has no session, and subscribes

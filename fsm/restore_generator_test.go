@@ -375,7 +375,7 @@ func (o operator) makePutApplication() Command {
 		}
 	}
 	if n := len(a.Legs); n > 0 && o.tables.Topology().Features >= Level7 {
-		if a.Legs[n-1].MoreSlots = 2; n%2 == 0 && slices.IsSortedFunc(a.Filters, compareFilters) {
+		if a.Legs[n-1].MoreSlots, a.Legs[n-1].GroupsSince = 2, int64(n); n%2 == 0 && slices.IsSortedFunc(a.Filters, compareFilters) {
 			return &PutApplication{Application: a, IfVersion: version, Amend: true, Removed: []string{"old/#"}}
 		}
 	}

@@ -163,8 +163,8 @@ func (l *leg) hearsEarlier(topic []byte, m mark) bool {
 	return slices.ContainsFunc(m.earlier, func(place fsm.Leg) bool {
 		other := s.findLeg(place)
 		// Most brokers without MQTT 5 grant a $share filter and deliver nothing for it.
-		return other != nil && (other != l || m.isRepeatAt(place)) && other.hasHeard(m.sent) &&
-			(other.link.shares || !s.hasFilter(topic, isShared))
+		return other != nil && (other != l || m.isRepeatAt(place)) &&
+			(other.hasHeard(m.sent) && (other.link.shares || !s.hasFilter(topic, isShared)) || other.hasGroupHeard(topic, m.sent))
 	})
 }
 

@@ -96,7 +96,9 @@ func (k *link) settleExchange(e *exchange, code byte) {
 	case wanted && code >= mqtt.CodeUnspecifiedError:
 		k.denied[e.text] = code
 	default:
-		delete(k.denied, e.text)
+		if delete(k.denied, e.text); strings.HasPrefix(e.text, "$share/") {
+			k.leg.noteGroupFilter()
+		}
 	}
 	k.session.changed.Broadcast()
 	k.updateSubscribed()

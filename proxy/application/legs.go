@@ -38,6 +38,8 @@ type leg struct {
 	collects        bool      // the broker has had a filter, and is not known to have delivered all that it brought
 	deaf            bool      // the broker has lacked filters that other legs had, and has not confirmed them since
 	hearsSince      time.Time // when it last confirmed them after that
+	groupsSince     int64     // see [fsm.ApplicationLeg]
+	isNew           bool      // the broker was added while the application was away, and no link has ended since
 	owesClean       bool      // the broker may still have a session from before the clean start
 	owesUnsubscribe map[string]bool
 
@@ -100,7 +102,8 @@ func (s *session) updateLegs(t *fsm.Topology) {
 		} else {
 			l = s.addLeg(planned)
 			l.owesClean = s.connect.CleanStart && !s.accepted
-			l.collects = s.resumed && !s.accepted && t.MayQueue(s.record.known, l.place)
+			l.isNew = s.resumed && !s.accepted
+			l.collects = l.isNew && t.MayQueue(s.record.known, l.place)
 			if s.share != nil {
 				s.share.addMember(l)
 			}

@@ -191,7 +191,7 @@ func (k *link) detach(why error) {
 	s, l := k.session, k.leg
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	l.link, l.failure = nil, "the connection ended"
+	l.link, l.failure, l.isNew = nil, "the connection ended", false
 	if l.flaps++; k.hasLasted() {
 		l.flaps = 0
 	}

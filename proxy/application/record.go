@@ -110,7 +110,7 @@ func (s *session) buildRecord() fsm.Application {
 			OwesUnsubscribe: l.listOwed(&room),
 		}
 		if s.srv.opts.Tables.Topology().Features >= fsm.Level7 {
-			saved.At, saved.Leftover = l.at, l.collects && !a.HasQueue(&saved)
+			saved.At, saved.Leftover, saved.GroupsSince = l.at, l.collects && !a.HasQueue(&saved), l.groupsSince
 		}
 		a.Legs = append(a.Legs, saved)
 	}
