@@ -12,7 +12,7 @@ func goldenApplications() []Command {
 	return []Command{
 		&PutApplication{IfVersion: ptr(uint64(4)), Application: Application{
 			ID: id, Clusters: []ClusterName{AllClusters}, Filters: []ApplicationFilter{{"devices/+/up", 1, true, true, 2, 7}},
-			ExpirySeconds: NeverExpires, Legs: []ApplicationLeg{{Leg{1, 2}, 3, true, true, []string{"old/#"}, 0, false, 0}},
+			ExpirySeconds: NeverExpires, Legs: []ApplicationLeg{{Leg{1, 2}, 3, true, true, []string{"old/#"}, 0, false, 0, 0}},
 			Gateway: "gw", Connection: 5, Left: 1_790_000_000_123,
 		}},
 		&RemoveApplication{ID: id, IfVersion: ptr(uint64(5))},
