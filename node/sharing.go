@@ -2,6 +2,7 @@ package node
 
 import (
 	"maps"
+	"path/filepath"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/internal/rpc"
@@ -9,11 +10,15 @@ import (
 	"github.com/turnout-mqtt/turnout/proxy/application"
 )
 
+// fileSharedLosses is in the data directory.
+const fileSharedLosses = "shared-losses"
+
 // buildSharing makes the carrier of shared topics, which uses the router and the server of applications.
 func (n *Node) buildSharing(o Options, mux rpc.Mux) error {
 	parts := application.ShareOptions{Dial: n.commander.DialMember, RouteToDevice: n.router.RouteToDevice}
 	n.sharing = &sharing.Carrier{
 		Tables: n.tables, Peer: n.peer, Reaches: n.newTrial().ReachesMember, ListReordered: n.gateway.ListReordered,
+		File: filepath.Join(n.config.DataDir, fileSharedLosses),
 		Open: func(topic *fsm.SharedTopic) *application.Share { return n.listeners.OpenShare(topic, parts) },
 	}
 	n.fence.WatchShares(n.sharing.Flush)

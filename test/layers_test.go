@@ -123,7 +123,7 @@ var rooms = map[string]room{
 	"node/internal/assess":          {[]string{"fsm", "api/client", "proxy/route"}, "it reads the tables, and asks the fleet and the brokers through functions"},
 	"node/internal/sleep":           {nil, "ground floor: a pause that a context interrupts"},
 	"node/internal/rebalance":       {[]string{"fsm", "api/client", "node/internal/rpc", "node/internal/sleep", "proxy/session"}, "it chooses sessions by counts; the proxy closes them"},
-	"node/internal/sharing":         {[]string{"fsm", "api/client", "node/peer", "node/internal/rpc", "node/internal/sleep", "proxy/application"}, "it chooses the gateway of each shared topic and reports on it, and touches no message"},
+	"node/internal/sharing":         {[]string{"fsm", "api/client", "node/peer", "node/peer/durable", "node/internal/rpc", "node/internal/sleep", "proxy/application"}, "it chooses the gateway of each shared topic and reports on it, and touches no message"},
 	"node/internal/duty":            {[]string{"fsm", "api/client", "node/internal/sleep", "node/peer/backup", "node/peer/durable", "proxy/route"}, "it proposes commands and writes backups; node decides when this gateway leads"},
 	"node/internal/standby":         {[]string{"fsm", "node/internal/sleep", "node/peer/durable", "proxy"}, "it decides from probes; node tells it whether there is a leader"},
 	"node/internal/autotls":         {[]string{"fsm", "api", "api/client", "node/internal/sleep", "node/invite", "node/peer", "node/peer/credentials", "node/peer/datadir", "node/peer/durable", "node/internal/rpc"}, "it joins the authority to the peer and the admin API, and knows no devices"},

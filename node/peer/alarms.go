@@ -142,7 +142,7 @@ const (
 	AlarmShareMember = "shared_topic_member"
 	// A shared topic that this gateway forwards lost messages in the last 10 minutes.
 	//
-	// If it could not store the count, the alarm stays here when another gateway takes the topic.
+	// If it could not store the count, the alarm stays here when another gateway takes the topic, and through a restart.
 	AlarmShareLoss = "shared_topic_loss"
 	// A carried device may have got the messages of a shared topic out of order in the last 10 minutes.
 	//

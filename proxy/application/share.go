@@ -42,6 +42,7 @@ type Share struct {
 	loops                loopWatch
 	ticked, thawed       time.Time     // see noteTick
 	saveNow              chan struct{} // wakes saveMembers
+	writeFailed          bool          // the last note has not reached the tables
 	closing              bool
 	stopReason           string
 

@@ -115,6 +115,8 @@ func TestNextGatewayDoubtsWhatWasMissedWithoutAQuorum(t *testing.T) {
 				w.beginOutage()
 				w.Refuse(tc.during)
 				w.east.write("groups/scene", "", 1)
+				pass(2 * time.Second)
+				wantEqual(t, "unwritten", findMember(w.share, "west").Unwritten, tc.during != nil)
 				w.changeGateway()
 				w.Refuse(nil)
 				w.endOutage()

@@ -78,6 +78,7 @@ type MemberStatus struct {
 	Name             string
 	Connected        bool
 	Starting         bool // the first attempt to subscribe is under way
+	Unwritten        bool // it does not answer or has lost messages, and the tables could not be told
 	Received, Sent   uint64
 	Problem, Warning string
 }
@@ -285,7 +286,7 @@ func (sh *Share) writeMembers(ctx context.Context) (wrote, more bool) {
 	_, err := sh.srv.opts.Log.Propose(ctx, note)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	if err != nil {
+	if sh.writeFailed = err != nil; sh.writeFailed {
 		sh.journal.noteChanges(note.Writes, note.Settled)
 		sh.log.Debug("members of shared topic not stored", "error", err)
 		return true, false
@@ -317,6 +318,7 @@ func (sh *Share) Status() ShareStatus {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	status := ShareStatus{Stop: sh.stopReason, Credential: sh.topic.Credential}
+	stored := cmp.Or(sh.findStored(sh.srv.opts.Tables.Topology()), sh.topic)
 	for _, described := range sh.describeLegs() {
 		out := MemberStatus{Name: described.Name, Connected: described.Connected, Problem: described.Problem}
 		l := sh.findLeg(described.Leg)
@@ -327,6 +329,8 @@ func (sh *Share) Status() ShareStatus {
 		}
 		m, k := sh.members[l], l.link
 		out.ShareMember, out.Received, out.Sent, out.Warning = m.ShareMember, m.received, m.sent, m.warning
+		written, _ := stored.Member(l.place)
+		out.Unwritten = sh.writeFailed && (m.late || m.LossMillis > written.LossMillis)
 		out.Starting = !l.tried || k != nil && len(k.requests) > 0 && len(k.denied) == 0 && !k.hasLasted()
 		switch {
 		case k == nil || out.Problem != "":

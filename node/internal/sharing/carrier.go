@@ -68,6 +68,8 @@ type Carrier struct {
 	Reaches func(context.Context, *fsm.SharedTopic) bool
 	// ListReordered returns carried devices that may have got the messages of a topic out of order.
 	ListReordered func(topic uint64) (devices []fsm.DeviceKey, more bool)
+	// File keeps the losses that the tables lack for the next start. It may be empty.
+	File string
 
 	running, paused atomic.Bool
 	leaving         atomic.Bool // see HandOver
@@ -76,8 +78,9 @@ type Carrier struct {
 	closing         sync.WaitGroup
 
 	// The goroutine of Run owns these. Their keys are the IDs of topics.
-	degraded map[uint64]time.Time                  // since when
-	losses   map[uint64][]application.MemberStatus // see listLosses
+	degraded  map[uint64]time.Time                  // since when
+	losses    map[uint64][]application.MemberStatus // see listLosses
+	unwritten unwritten
 
 	mu     sync.Mutex // guards shares, and is not held while waiting
 	shares map[uint64]*application.Share
@@ -174,6 +177,7 @@ func (c *Carrier) Resume() {
 
 // Run follows the tables and the other gateways until ctx ends.
 func (c *Carrier) Run(ctx context.Context) {
+	c.unwritten.load(c.File)
 	c.running.Store(true)
 	defer c.closing.Wait()
 	defer c.Pause()

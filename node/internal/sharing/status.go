@@ -156,7 +156,13 @@ func (c *Carrier) raiseAlarms(t *fsm.Topology) {
 		for _, m := range c.losses[topic.ID] {
 			losses.add(topic.Filter, describeLoss(topic, &m, shares[topic.ID] != nil))
 		}
+		c.unwritten.update(topic.Filter, shares[topic.ID], status.Members)
+		for _, name := range c.unwritten.listLost(topic.Filter) {
+			const text = "%q: %s may have missed messages and retained values while this gateway had no quorum"
+			losses.add(topic.Filter, fmt.Sprintf(text, topic.Filter, name))
+		}
 	}
+	c.unwritten.save(func(filter string) bool { return t.SharedTopic(filter) != nil })
 	c.Peer.SetAlarm(peer.AlarmShareStopped, stopped.String())
 	c.Peer.SetAlarm(peer.AlarmShareMember, degraded.String())
 	c.Peer.SetAlarm(peer.AlarmShareLoss, losses.String())
