@@ -124,6 +124,27 @@ func TestMissedValueReplacesACarriedOne(t *testing.T) {
 	}
 }
 
+// The value crosses between the moments at which the carry reads west and writes at east.
+func TestValueThatHasJustCrossedReplacesACarriedOne(t *testing.T) {
+	const topic = "devices/w/note"
+	for _, c := range []struct {
+		latest, want string
+		age          time.Duration
+	}{{"new", "new", time.Second}, {"", "", time.Second}, {"new", "old", time.Minute}} {
+		runRefusals(t, func(t *testing.T, w *refusalWorld) {
+			w.west.allow()
+			w.east.write(topic, c.latest, 1)
+			pass(c.age)
+			w.carryToEast("w")
+			carried := makeCarriedNote(w.share)
+			w.east.locked(func() { w.east.values[topic] = *carried })
+			w.east.leg.send(carried)
+			pass(maxRefusalPause)
+			w.east.locked(func() { wantEqual(t, "value", string(w.east.values[topic].Payload), c.want) })
+		})
+	}
+}
+
 // The device may have subscribed at east after both values, and its session at west is out of reach.
 func TestOnlyTheLatestValueIsRepeatedAtTheNewBroker(t *testing.T) {
 	runRefusals(t, func(t *testing.T, w *refusalWorld) {

@@ -19,12 +19,13 @@ func (sh *Share) isCarried(c *crossing) bool {
 	return c.Retain && c.CutRetainedMark() && sh.isOfKnownDevice(string(c.Topic))
 }
 
-// restoreOverwritten arranges for a value to replace a carried one, if it had not reached the old broker.
+// restoreOverwritten arranges for a value to replace a carried one, if it had not reached the old broker when the carry read
+// that. An older write does not count, because the carried value may be one that no gateway has seen.
 func (sh *Share) restoreOverwritten(carried *crossing) {
 	last, sum := sh.written[string(carried.Topic)], crc32.ChecksumIEEE(carried.Payload)
 	switch newer := sh.findUnfinished(last.number); {
 	case last.sum == sum:
-	case last.missed:
+	case last.missed, newer == nil && last.number != 0 && time.Since(last.at) < 2*sh.srv.timers.hold:
 		value := refusedValue{origin: last.origin, sent: last.at, sum: last.sum, former: sum, deletes: last.deletes}
 		sh.members[carried.origin].refused.remove(string(carried.Topic)) // or its former value would stay
 		sh.members[carried.origin].refused.put(string(carried.Topic), value)
