@@ -17,6 +17,7 @@ func (s *source) takePacket(p piece) {
 	case p.kind == mqtt.PUBLISH, p.kind == mqtt.PUBREL, p.kind == 0:
 		s.absent, s.recreated = false, false // whatever its CONNACK said
 		s.proof.noteMessage(p)
+		s.noteLateMessage(p)
 		s.t.noteSharedTopics(p)
 		s.t.layer.noteAligned(&s.feed, p)
 		s.t.layer.add(&s.feed, p)

@@ -82,7 +82,7 @@ func (e *echo) noteMissed(in piece) {
 // isOwnMessage reports whether a PUBLISH is on one of the device's topics.
 func (t *transfer) isOwnMessage(p piece) bool {
 	head, _ := mqtt.ParsePublishHead(p.data)
-	return t.carrier.tables.Topology().IsTopicOf(t.arrival.Owner.Key, string(head.Topic))
+	return t.isOwnTopic(string(head.Topic))
 }
 
 // continueWithoutDevice acknowledges the spare messages of a device that has left, unless it needs another one. It

@@ -3,6 +3,7 @@ package carry
 import (
 	"cmp"
 	"errors"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/proxy/event"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
@@ -22,7 +23,7 @@ type layer struct {
 	connack    []byte // until the device gets it
 	fromTarget splitter
 	target     feed
-	held       heldMessages
+	lastHeld   time.Time // when the target last sent a message with QoS 1 or 2
 	overlap    overlap
 	alignment  alignment
 	received   int   // messages of the target

@@ -49,3 +49,45 @@ func TestFailoverBringsTheValuesOfSharedGroups(t *testing.T) {
 		})
 	}
 }
+
+func TestValuesFollowALateQueue(t *testing.T) {
+	for name, unsubscribes := range map[string]bool{"the device keeps its filter": false, "it unsubscribes": true} {
+		t.Run(name, func(t *testing.T) {
+			forVersions(t, 1, func(w *world) {
+				w.tables.Write(&fsm.PutSharedTopic{Filter: "rooms/#"})
+				subs := []fsm.Subscription{{Filter: "rooms/#", Options: 1}}
+				w.Note(fsm.SessionChange{Owner: pump, At: w.place("east"), Connect: true, Reset: true, Subscribe: subs}, nil)
+				w.Note(fsm.SessionChange{Owner: pump, Left: w.place("west"), Outcome: fsm.CarryUnreachable}, nil)
+				makeScene := func(id uint16, scene string, retain bool) []byte {
+					p := mqtt.Publish{Topic: []byte("rooms/scene"), Payload: []byte(scene), QoS: 1, ID: id, Retain: retain}
+					return mqtt.AppendPublish(nil, w.connect.Version, p)
+				}
+				device, east := w.arrive("east", true)
+				west := w.resume("west")
+				if unsubscribes {
+					request := w.packet(0xA2, []byte{0, 1}, []byte("\x00\x07rooms/#")...)
+					west.send(w.connack(true, 0))
+					device.expect(w.connack(true, 0))
+					device.send(request)
+					east.expect(request)
+					west.send(makeScene(1, "day", false))
+					device.expect(makeScene(1, "day", false))
+					device.send(disconnect)
+					east.expect(disconnect)
+					return
+				}
+				west.send(w.connack(true, 0), makeScene(1, "day", false))
+				device.expect(w.connack(true, 0), makeScene(1, "day", false))
+				if f := east.grant(1); f.Filter != "rooms/#" || f.Options != 1 {
+					w.Fatalf("east is asked for %+v", f)
+				}
+				east.send(makeScene(2, "night", true))
+				device.expectNothing()
+				device.send(acked(mqtt.PUBACK, 1))
+				west.expect(acked(mqtt.PUBACK, 1))
+				w.finishDrain(west)
+				device.expect(makeScene(2, "night", true))
+			})
+		})
+	}
+}

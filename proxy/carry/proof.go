@@ -198,7 +198,7 @@ func (p *proof) advance() {
 	case p.stage == pinging && s.link.cluster.Spec.Driver == fsm.DriverEMQX:
 		// EMQX needs no marker, and can be set to disconnect a client that tries a forbidden topic.
 		p.enter(marking)
-	case p.stage == pinging && (t.hasPassed(waits.pause, p.lastMessage) || t.hasPassed(waits.slow, p.since) || s != t.holder):
+	case p.stage == pinging && (t.hasPassed(waits.pause, p.lastMessage) || t.hasPassed(t.limitCalmWait(), p.since) || s != t.holder):
 		p.subscribeToMarker()
 	case p.stage == marking && !p.needsMarker:
 		p.noteDrained()
@@ -216,7 +216,7 @@ func (p *proof) isBrokerFree() bool {
 	if len(s.feed.queue) > 0 || !s.link.in.atBoundary() {
 		return false
 	}
-	return s.feed.open == 0 || p.freed && t.hasPassed(t.carrier.timing.slow, cmp.Or(t.switched, s.since))
+	return s.feed.open == 0 || p.freed && t.hasPassed(t.limitCalmWait(), cmp.Or(t.switched, s.since))
 }
 
 func (p *proof) isQuiet() bool { return p.quiet && p.counts && !p.awaited }

@@ -27,13 +27,12 @@ type restore struct {
 	denied   bool // the target has refused one
 	qos2     bool // the old session may deliver with QoS 2
 	doubted  bool // a source has ended before it delivered all
-
-	wantsValues bool // see mayHaveMissed
 }
 
 type sentFilter struct {
 	fsm.Subscription
 	packetID uint16
+	again    bool // the target has it already; see followLateQueue
 }
 
 // subscribeAtTarget sends one SUBSCRIBE for each filter. A broker that closes on a denied filter thus shows which one.
@@ -53,15 +52,20 @@ func (t *transfer) subscribeAtTarget(subs []fsm.Subscription, complete bool) {
 			t.noteDenied(sub)
 			continue
 		}
-		id := uint16(math.MaxUint16 - i) // far from those that devices begin with
-		r.waiting = append(r.waiting, sentFilter{sub, id})
-		f := mqtt.Filter{Filter: sub.Filter, Options: sub.Options&^optionRetainHandling | optionNoRetained, ID: sub.ID}
+		retainHandling := byte(optionNoRetained)
 		if t.mayHaveMissed(sub) {
-			f.Options &^= optionRetainHandling
-			t.askForValues()
+			retainHandling = 0
+			t.expectValues()
 		}
-		t.layer.inject(mqtt.AppendFilter(nil, t.connect.Version, id, f))
+		// The identifiers are far from those that devices begin with.
+		t.sendFilter(sentFilter{Subscription: sub, packetID: uint16(math.MaxUint16 - i)}, retainHandling)
 	}
+}
+
+func (t *transfer) sendFilter(sent sentFilter, retainHandling byte) {
+	t.restore.waiting = append(t.restore.waiting, sent)
+	f := mqtt.Filter{Filter: sent.Filter, Options: sent.Options&^optionRetainHandling | retainHandling, ID: sent.ID}
+	t.layer.inject(mqtt.AppendFilter(nil, t.connect.Version, sent.packetID, f))
 }
 
 // hasSessionExpired reports whether no broker has a session of the device. Its subscriptions have then ended too.
@@ -85,10 +89,12 @@ func (t *transfer) takeSuback(packet []byte) bool {
 	if i < 0 {
 		return false
 	}
-	if sub := r.waiting[i].Subscription; ok && len(codes) == 1 && codes[0] < firstRefusal {
+	switch sub := r.waiting[i].Subscription; {
+	case r.waiting[i].again:
+	case ok && len(codes) == 1 && codes[0] < firstRefusal:
 		r.granted = append(r.granted, sub)
 		t.carrier.strikes.forget(step{t.arrival.Owner.Key, t.arrival.At, sub.Filter})
-	} else {
+	default:
 		t.noteDenied(sub)
 	}
 	r.waiting = slices.Delete(r.waiting, i, i+1)

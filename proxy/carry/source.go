@@ -38,6 +38,7 @@ type source struct {
 	refusedBefore bool // it refused the login of an earlier connection
 	wasDown       bool // an earlier connection could not reach it, or a gateway kept messages for it
 	crossed       bool // shared topics owe it no message
+	sentLate      bool // it has sent a message on a shared topic after an outage
 	recreated     bool // an attempt has found no session, and so has created an empty one
 	erased        bool // it has accepted a clean start
 	swept         bool // see sweep

@@ -14,7 +14,7 @@ type timing struct {
 	login    time.Duration // a source may take to accept or refuse the device's credentials
 	greeting time.Duration // the CONNACK waits for the switch or a source that seems dead; also linger for the holder
 	slow     time.Duration // the device waits for a silent broker or for the switch
-	blind    time.Duration // newer messages wait for an idle source once the target's window is full, at least
+	blind    time.Duration // newer messages wait for an idle source once the target's window is full
 	outage   time.Duration // newer messages wait for a source that is down or silent, from the first failure on
 	retry    time.Duration // between two attempts at a source, at least
 	giveUp   time.Duration // a source may be silent; TCP needs that long to get through a full accept queue

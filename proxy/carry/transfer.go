@@ -38,6 +38,7 @@ type transfer struct {
 	holder  *source   // the one to which gateways publish; nil if an earlier connection has switched
 	backlog backlog
 	subacks subacks
+	values  missedValues
 	gaps    map[uint64]bool // the shared topics that have had messages, and whether the device is reported for them
 
 	// When each step was taken; zero until then.
@@ -113,6 +114,7 @@ func (t *transfer) advance() {
 		t.greeted, t.present = now, t.isSessionPresent()
 		t.layer.greet(t.present)
 	}
+	t.followLateQueue()
 	t.reportGaps()
 	t.releaseAnswers()
 	t.layer.answerReleases()

@@ -2,6 +2,7 @@ package carry
 
 import (
 	"slices"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
@@ -14,9 +15,11 @@ type uplink struct {
 	toTarget   []byte // for the next write
 	injected   []byte // the transfer's own packets, which wait for the end of the device's current one
 	heard      bool   // the device has sent something other than a DISCONNECT since its CONNACK
-	subscribes bool   // it has sent a SUBSCRIBE
 	closeDue   bool   // the device has ended its stream
 	left       bool   // the target has been sent a DISCONNECT, or the end of the stream
+
+	subscribed   time.Time // when the device last sent a SUBSCRIBE
+	unsubscribes bool      // it has sent an UNSUBSCRIBE
 
 	pings, pongs int             // PINGREQs to the target, and its answers
 	checkPings   []int           // those of a crossingCheck that have no answer yet
@@ -71,7 +74,9 @@ func (l *layer) routeFromDevice(p piece) {
 		}
 		delete(l.published, p.id)
 	case mqtt.SUBSCRIBE:
-		l.hidesRetained, l.subscribes = false, true
+		l.hidesRetained, l.subscribed = false, l.t.loop.Now()
+	case mqtt.UNSUBSCRIBE:
+		l.unsubscribes = true
 	case mqtt.PINGREQ:
 		l.pings++
 	case mqtt.DISCONNECT:

@@ -16,20 +16,14 @@ import (
 const (
 	// safeQueue is half of what Mosquitto and EMQX queue for a session by default.
 	safeQueue = 500
-	// smallestUsualWindow is the default of RabbitMQ. Smaller windows fill too easily to show a rate.
+	// smallestUsualWindow is the default of RabbitMQ.
 	smallestUsualWindow = 10
 )
 
-// heldMessages dates the messages with QoS 1 and 2 that wait in the target's feed.
-type heldMessages struct{ first, last time.Time }
-
 // noteHeld sees each message of the target before it enters the feed.
 func (l *layer) noteHeld(p piece) {
-	if p.id == 0 {
-		return
-	}
-	if l.held.last = l.t.loop.Now(); l.target.numbered == 0 {
-		l.held.first = l.held.last
+	if p.id != 0 {
+		l.lastHeld = l.t.loop.Now()
 	}
 }
 
@@ -39,7 +33,7 @@ func (t *transfer) risksOverflow() bool {
 	if t.greeted.IsZero() || len(l.open) > 0 || !t.mayFillWindow(l.target.numbered) {
 		return false
 	}
-	idleSince := l.held.last
+	idleSince := l.lastHeld
 	for _, f := range l.feeds {
 		if f.progress.After(idleSince) {
 			idleSince = f.progress
@@ -48,13 +42,24 @@ func (t *transfer) risksOverflow() bool {
 	return t.hasPassed(t.limitBlindWait(), idleSince)
 }
 
-// limitBlindWait returns how long the target may queue unseen, judging by the rate at which it has filled its window.
+// limitBlindWait returns how long the target may queue unseen. One message fills a tiny window, and such a device cannot be
+// very busy. So it may wait longer, judging by its rate so far.
 func (t *transfer) limitBlindWait() time.Duration {
-	held, count, waits := &t.layer.held, time.Duration(t.layer.target.numbered), &t.carrier.timing
+	count, waits := time.Duration(t.layer.target.numbered), &t.carrier.timing
 	if count < smallestUsualWindow {
-		return max(waits.slow, held.last.Sub(t.subscribed)/count*safeQueue)
+		return max(waits.slow, t.layer.lastHeld.Sub(t.subscribed)/count*safeQueue)
 	}
-	return min(waits.slow, max(waits.blind, held.last.Sub(held.first)/count*safeQueue))
+	return waits.blind
+}
+
+// limitCalmWait returns how long a proof waits for a pause in a source's traffic, which would make its next step safer. Group
+// messages keep a source busy, and fill the target's queue meanwhile.
+func (t *transfer) limitCalmWait() time.Duration {
+	waits := &t.carrier.timing
+	if target := &t.layer.target; target.isFull() || t.mayFillWindow(target.numbered) {
+		return min(waits.slow, waits.blind/2)
+	}
+	return waits.slow
 }
 
 // mayFillWindow reports whether the target may have stopped sending because of so many open messages. MQTT 3 does not

@@ -28,7 +28,7 @@ func TestFullWindowEndsTheWaitForADeadBroker(t *testing.T) {
 	forVersions(t, 1, func(w *world) {
 		w.tables.Write(&fsm.PutSharedTopic{Filter: commands})
 		w.stopWest()
-		w.shorten(&w.carrier.timing.slow)
+		w.shorten(&w.carrier.timing.blind)
 		device, east := w.arrive("east", false)
 		east.grant(1)
 		device.expect(w.connack(true, 0))
@@ -57,6 +57,22 @@ func TestFullWindowDoesNotOvertakeAQueueThatFlows(t *testing.T) {
 	})
 }
 
+// Under steady traffic, the pause before the marker never comes, and the device always owes an acknowledgement.
+func TestFullWindowHurriesTheProof(t *testing.T) {
+	forVersions(t, 1, func(w *world) {
+		w.carrier.timing.pause = never
+		device, east, west := w.beginMove()
+		west.send(w.numberMessages(101, 102)...)
+		device.expect(w.numberMessages(101, 102)...)
+		device.send(acked(mqtt.PUBACK, 101))
+		west.expect(acked(mqtt.PUBACK, 101))
+		w.shorten(&w.carrier.timing.blind)
+		east.send(w.numberMessages(1, 20)...)
+		west.returnMarker(west.takeMarker())
+		device.expect(w.numberMessages(1, 20)...)
+	})
+}
+
 func TestWhichCountsMayFillAWindow(t *testing.T) {
 	const none = math.MaxUint16
 	for _, tc := range []struct {
@@ -79,14 +95,14 @@ func TestWhichCountsMayFillAWindow(t *testing.T) {
 	}
 }
 
-func TestBlindWaitFollowsTheRate(t *testing.T) {
+func TestOnlyATinyWindowWaitsLonger(t *testing.T) {
 	for _, tc := range []struct {
 		window, perSecond int
 		want              time.Duration
-	}{{20, 5000, time.Second}, {20, 250, 2 * time.Second}, {20, 5, 3 * time.Second}, {1, 500, 3 * time.Second}, {1, 10, 50 * time.Second}} {
+	}{{20, 5000, time.Second}, {20, 5, time.Second}, {1, 500, 3 * time.Second}, {1, 10, 50 * time.Second}} {
 		tr := &transfer{carrier: &Carrier{timing: defaultTiming()}, layer: &layer{}, subscribed: time.Now()}
 		filled := tr.subscribed.Add(time.Duration(tc.window) * time.Second / time.Duration(tc.perSecond))
-		tr.layer.held, tr.layer.target.numbered = heldMessages{tr.subscribed, filled}, tc.window
+		tr.layer.lastHeld, tr.layer.target.numbered = filled, tc.window
 		if got := tr.limitBlindWait(); got != tc.want {
 			t.Errorf("window %d at %d a second: %s, want %s", tc.window, tc.perSecond, got, tc.want)
 		}
