@@ -35,6 +35,7 @@ burst, and watches an empty listing for two minutes. Retained values can still d
   - Values from before the sharing spread too. Where they conflict, each broker keeps its own until the next publish.
     A broker that joins later takes the values of the others.
   - If two clients write at once, all brokers end with the value that the gateway got last, unless one has a backlog.
+    "At once" means before the first value has reached the gateway, which can be 50 ms after its PUBACK on a busy host.
     One broker delivers that value twice, EMQX up to ten seconds later. Writes count as simultaneous while no gateway
     copies the topic, and then raise the alarm shared_topic_loss.
   - A value that crossed while a broker was disconnected wins over one from that broker's queue, such as a will, with the
@@ -66,7 +67,15 @@ The gateways replicate the topics and checksums of those values, and of all that
 one can go on. Each shared filter has 4 MiB for that, or about 33,000 topics of 30 bytes; values that no broker lacks
 get half of that room. Beyond it, the next gateway raises shared_topic_loss. So it does if the previous one has crashed
 or lacked a quorum while a broker was down, or if it finds a broker down whose outage nobody has recorded. The values of
-the others then replace those of that broker. Values that only this broker has stay there as conflicts.
+the others then replace those of that broker. Values that only this broker has stay there as conflicts. If that broker
+returns before the next gateway, its values are not repaired. A gateway without a quorum therefore notes the outage in
+the file shared-losses of its data directory, and raises the alarm when the topic has left it or it starts again.
+
+Some brokers close the connection for a message that others accept: a control character in the topic or a property, an
+empty Response Topic or one with a wildcard, a payload that is falsely declared as UTF-8, or over 128 topic levels. The
+gateway sends the first message of such a kind alone, with QoS 1. If the broker closes the connection twice, it gets
+none of that kind for ten minutes, and they count as missed. Any other message with QoS 1 is given up after three closed
+connections, and its topic for a minute after two such messages in a row.
 
 "turnout topic show" warns of conflicts, refused values and missed deletions.`
 	return c
