@@ -147,7 +147,8 @@ const (
 	// A carried device may have got the messages of a shared topic out of order in the last 10 minutes.
 	//
 	// It had queues at two brokers. One of them has lost messages of the topic, or the newer queue could not wait for the older
-	// one. The device's gateway raises the alarm and names the last ten devices. A loss counts for a day, or for as long as a session waits with the outcome `unreachable`.
+	// one. The device's gateway raises the alarm and names the last ten devices. A loss counts for a day, or for as long as a
+	// session waits with the outcome `unreachable`.
 	AlarmShareOrder = "shared_topic_order"
 	// A shared topic is stopped because of a loop, or because it comes from another installation's backup.
 	AlarmShareStopped = "shared_topic_stopped"

@@ -221,9 +221,12 @@ func (sh *Share) readJournal() {
 	}
 }
 
-// NeedsTables reports whether the Share may miss retained values now, which only its notes would pass to the next gateway.
+// NeedsTables reports whether the Share's last note matters: a member is away, or may miss retained values now.
 func (sh *Share) NeedsTables() bool {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	return len(sh.written) > 0 && slices.ContainsFunc(sh.legs, func(l *leg) bool { return sh.members[l].late || sh.members[l].needsJournal() })
+	return slices.ContainsFunc(sh.legs, func(l *leg) bool {
+		m := sh.members[l]
+		return m.AwayMicros != 0 || len(sh.written) > 0 && (m.late || m.needsJournal())
+	})
 }

@@ -130,6 +130,15 @@ func TestNextGatewayDoubtsWhatWasMissedWithoutAQuorum(t *testing.T) {
 	}
 }
 
+// Without the last note, the next gateway would report a loss.
+func TestOutageWithoutValuesNeedsTheLastNote(t *testing.T) {
+	runRefusals(t, func(t *testing.T, w *refusalWorld) {
+		wantEqual(t, "before the outage", w.share.NeedsTables(), false)
+		w.beginOutage()
+		wantEqual(t, "in the outage", w.share.NeedsTables(), true)
+	})
+}
+
 func TestMissedValueFollowsItsDevice(t *testing.T) {
 	const topic = "devices/w/note"
 	for _, origin := range []string{"east", "north"} {
