@@ -19,6 +19,9 @@ type missedValues struct {
 	asked    bool
 	askedAll bool // also for the device's own topics
 	followed bool // a late queue has been dealt with
+	// dropped has the filters that the device has unsubscribed from, which the tables may still have.
+	dropped    map[string]bool
+	droppedAny bool // they are too many to remember
 }
 
 // mayHaveMissed reports whether a subscription needs the target's retained values when it is restored.
@@ -61,9 +64,30 @@ func (l *layer) isUnasked(topic []byte) bool {
 	return l.hidesRetained && !(t.values.asked && t.isShared(string(topic)) && (t.values.askedAll || !t.isOwnTopic(string(topic))))
 }
 
+// mayBeLate reports whether the device can have had newer messages than those of a broker that has just answered. A
+// connection that broke off in the middle of such a queue leaves no trace but the loss of the shared topic.
+func (s *source) mayBeLate() bool {
+	return s.wasDown || s.hasFailed() || s != s.t.holder && s.t.hasAnyGap()
+}
+
+// noteUnsubscribe sees each UNSUBSCRIBE of the device.
+func (t *transfer) noteUnsubscribe(p piece) {
+	v := &t.values
+	_, filters, ok := mqtt.ParseFilters(p.data, t.connect.Version)
+	if v.droppedAny = v.droppedAny || !ok || len(v.dropped) >= maxNotedTopics; v.droppedAny || t.finished {
+		return
+	}
+	if v.dropped == nil {
+		v.dropped = map[string]bool{}
+	}
+	for _, f := range filters {
+		v.dropped[f.Filter] = true
+	}
+}
+
 // noteLateMessage sees each packet of a source.
 func (s *source) noteLateMessage(p piece) {
-	if (s.wasDown || s.retried) && !s.sentLate && p.kind == mqtt.PUBLISH {
+	if s.isLate && !s.sentLate && p.kind == mqtt.PUBLISH {
 		head, _ := mqtt.ParsePublishHead(p.data)
 		s.sentLate = s.t.isShared(string(head.Topic))
 	}
@@ -78,7 +102,7 @@ func (t *transfer) followLateQueue() {
 	}
 	t.values.followed = true
 	// The tables may lack the device's latest changes, which the transfer must not undo.
-	isChanging := l.unsubscribes || !l.subscribed.IsZero() && !t.hasPassed(t.carrier.timing.slow, l.subscribed)
+	isChanging := t.values.droppedAny || !l.subscribed.IsZero() && !t.hasPassed(t.carrier.timing.slow, l.subscribed)
 	if stillWait := t.values.asked && l.target.progress.IsZero(); stillWait || isChanging {
 		return
 	}
@@ -87,7 +111,7 @@ func (t *transfer) followLateQueue() {
 		subs, _ = t.carrier.tables.Subscriptions(t.arrival.Owner)
 	}
 	for i, sub := range subs {
-		if t.wantsValues(sub) {
+		if t.wantsValues(sub) && !t.values.dropped[sub.Filter] {
 			t.values.askedAll = true
 			t.expectValues()
 			t.sendFilter(sentFilter{Subscription: sub, packetID: uint16(math.MaxUint16 - i), again: true}, 0)

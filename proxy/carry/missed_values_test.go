@@ -2,6 +2,7 @@ package carry
 
 import (
 	"testing"
+	"time"
 
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
@@ -48,6 +49,29 @@ func TestFailoverBringsTheValuesOfSharedGroups(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The frozen broker answers the first attempt, and the device has dropped another filter meanwhile.
+func TestValuesFollowTheQueueOfAThawedBroker(t *testing.T) {
+	forVersions(t, 1, func(w *world) {
+		w.tables.Write(&fsm.PutSharedTopic{Filter: commands})
+		for _, wait := range []*time.Duration{&w.carrier.timing.login, &w.carrier.timing.greeting, &w.carrier.timing.outage} {
+			w.shorten(wait)
+		}
+		device, east := w.arrive("east", false)
+		west := w.resume("west")
+		east.grant(1)
+		east.send(w.message(1, 1, "new"))
+		device.expect(w.connack(true, 0), w.message(1, 1, "new"))
+		request := w.packet(0xA2, []byte{0, 1}, []byte("\x00\x05other")...)
+		device.send(request)
+		east.expect(request)
+		west.send(w.connack(true, 0), w.message(1, 2, "old"))
+		device.expect(w.message(1, 2, "old"))
+		if f := east.grant(1); f.Filter != commands || f.Options != 1 {
+			w.Fatalf("east is asked for %+v", f)
+		}
+	})
 }
 
 func TestValuesFollowALateQueue(t *testing.T) {

@@ -38,7 +38,8 @@ type source struct {
 	refusedBefore bool // it refused the login of an earlier connection
 	wasDown       bool // an earlier connection could not reach it, or a gateway kept messages for it
 	crossed       bool // shared topics owe it no message
-	sentLate      bool // it has sent a message on a shared topic after an outage
+	isLate        bool // see mayBeLate
+	sentLate      bool // it has sent a message on a shared topic since
 	recreated     bool // an attempt has found no session, and so has created an empty one
 	erased        bool // it has accepted a clean start
 	swept         bool // see sweep
@@ -133,7 +134,7 @@ func (s *source) takeConnack(p piece) {
 		s.leave(fsm.CarryRefused)
 	default:
 		t.carrier.places.noteAnswer(s.place)
-		s.outage = time.Time{}
+		s.isLate, s.outage = s.mayBeLate(), time.Time{}
 		s.enter(draining)
 		denies := !connack.SessionPresent && t.connect.Version != mqtt.V31
 		if s.recreated = s.recreated || denies; !s.accepted { // or the first attempt has created the session

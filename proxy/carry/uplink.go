@@ -18,8 +18,7 @@ type uplink struct {
 	closeDue   bool   // the device has ended its stream
 	left       bool   // the target has been sent a DISCONNECT, or the end of the stream
 
-	subscribed   time.Time // when the device last sent a SUBSCRIBE
-	unsubscribes bool      // it has sent an UNSUBSCRIBE
+	subscribed time.Time // when the device last sent a SUBSCRIBE
 
 	pings, pongs int             // PINGREQs to the target, and its answers
 	checkPings   []int           // those of a crossingCheck that have no answer yet
@@ -76,7 +75,7 @@ func (l *layer) routeFromDevice(p piece) {
 	case mqtt.SUBSCRIBE:
 		l.hidesRetained, l.subscribed = false, l.t.loop.Now()
 	case mqtt.UNSUBSCRIBE:
-		l.unsubscribes = true
+		l.t.noteUnsubscribe(p)
 	case mqtt.PINGREQ:
 		l.pings++
 	case mqtt.DISCONNECT:
