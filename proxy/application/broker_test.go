@@ -21,6 +21,7 @@ type broker struct {
 	links    []*peer
 	sessions map[string]map[string]bool // filters by client identifier
 	store    *valueStore                // if set, it answers messages
+	queue    []packet.Publish           // each PUBACK releases one
 }
 
 type behaviour struct {
@@ -83,19 +84,46 @@ func (w *world) dialBroker(_ context.Context, _ *fsm.Cluster, n fsm.Node, _ []by
 	near, far := net.Pipe()
 	p := newPeer(w.t, near, 0)
 	p.node = n.Name
-	go p.readPackets(bufio.NewReader(p), func(r received) bool {
-		reply, handled := b.answerPacket(p, r)
-		if reply != nil {
-			go p.Write(reply) // a pipe has no buffer
-		}
-		return handled
-	})
+	go p.readPackets(bufio.NewReader(p), func(r received) bool { return b.answerInOrder(p, r) })
 	return far, nil
 }
 
-func (b *broker) answerPacket(p *peer, r received) (reply []byte, handled bool) {
+func (b *broker) answerInOrder(p *peer, r received) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	reply, handled := b.answerPacket(p, r)
+	if reply != nil {
+		b.writeInOrder(p, reply)
+	}
+	return handled
+}
+
+// writeInOrder does not wait, because a pipe has no buffer. The caller holds b.mu.
+func (b *broker) writeInOrder(p *peer, data []byte) {
+	previous, written := p.written, make(chan struct{})
+	p.written = written
+	go func() {
+		defer close(written)
+		if previous != nil {
+			<-previous
+		}
+		_, _ = p.Write(data)
+	}()
+}
+
+// sendQueue sends messages on the newest link, with at most window of them unacknowledged. As at a real broker, no
+// PINGRESP overtakes a message that has room in the window.
+func (b *broker) sendQueue(messages []packet.Publish, window int) {
+	p := b.link()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, m := range messages[:window] {
+		b.writeInOrder(p, m.Append(nil, p.version))
+	}
+	b.queue = messages[window:]
+}
+
+func (b *broker) answerPacket(p *peer, r received) (reply []byte, handled bool) {
 	switch t := r.Type(); {
 	case b.frozen:
 		return nil, true
@@ -117,10 +145,12 @@ func (b *broker) answerPacket(p *peer, r received) (reply []byte, handled bool) 
 		return reply, true
 	case t == mqtt.PUBLISH && b.store != nil:
 		return b.store.answerPublish(p, r), true
+	case t == mqtt.PUBACK && len(b.queue) > 0:
+		reply, b.queue = b.queue[0].Append(nil, p.version), b.queue[1:]
 	case t == mqtt.DISCONNECT:
 		p.Close()
 	}
-	return nil, false
+	return reply, false
 }
 
 func (b *broker) answerConnect(p *peer, r received) []byte {

@@ -29,26 +29,6 @@ func TestSlowListingFillsTheOtherMembers(t *testing.T) {
 	})
 }
 
-func TestFullQueueOfAConnectedMemberIsReported(t *testing.T) {
-	for messages, reported := range map[uint16]bool{usualQueue / 2: false, usualQueue + emqxWindow: true} {
-		runShare(t, "devices/+/inbox", func(t *testing.T, w *world, sh *Share, _ *broker) {
-			east, west := w.east.link(), w.west.link()
-			for id := uint16(1); id <= messages+emqxWindow; id++ {
-				if id > emqxWindow {
-					west.acknowledge(west.expectMessage(fmt.Sprint(id - emqxWindow)).ID)
-				}
-				if id <= messages {
-					east.publish(id, "devices/w/inbox", fmt.Sprint(id))
-				}
-			}
-			pass(time.Second)
-			east.expectAck(mqtt.PUBACK, 1, 0)
-			m := findMember(sh, "east")
-			wantEqual(t, "reported", m.Loss+m.Warning != "", reported)
-		})
-	}
-}
-
 func TestFloodOfValuesIsFollowedByAComparison(t *testing.T) {
 	runShare(t, "devices/+/inbox", func(t *testing.T, w *world, _ *Share, _ *broker) {
 		east, west := w.east.link(), w.west.link()

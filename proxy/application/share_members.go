@@ -156,11 +156,14 @@ func (sh *Share) judgeQueue(m *member, k *link) {
 	if m.proofs == k.probe.proofs {
 		return
 	}
-	resumed := m.proofs == 0 && k.sessionPresent
+	resumed, least := m.proofs == 0 && k.sessionPresent, usualQueue
+	if !resumed {
+		least = usualQueue * 9 / 10 // the count begins only when the window is seen to be full
+	}
 	switch {
-	case m.queued < usualQueue, !resumed && k.probe.window >= backlog: // in a wide window, a burst needs no queue
+	case m.queued < least, !resumed && k.probe.window >= backlog: // in a wide window, a burst needs no queue
 	case m.queued <= usualQueue*11/10 && (resumed || k.probe.window == emqxWindow):
-		sh.noteLoss(m, fmt.Sprintf("had %d messages queued, which is the usual limit, so it has probably dropped more", m.queued))
+		sh.noteLoss(m, fmt.Sprintf("had about %d messages queued, which is the usual limit, so it has probably dropped more", m.queued))
 	default:
 		m.warning = fmt.Sprintf("had up to %d messages queued at %s; it has dropped any beyond its queue limit",
 			m.queued, time.Now().UTC().Format(time.RFC3339))

@@ -177,6 +177,7 @@ type peer struct {
 	connack mqtt.Connack
 	node    fsm.NodeName  // that the gateway has dialed
 	writing chan struct{} // waiting for the pipe's own mutex would stop the simulated clock
+	written chan struct{} // closed when the last packet of a scripted broker is out; the broker's lock guards it
 }
 
 func newPeer(t *testing.T, conn net.Conn, v mqtt.Version) *peer {
