@@ -83,7 +83,7 @@ func (t *transfer) noteSharedTopics(p piece) {
 func (t *transfer) reportGaps() {
 	hasFailed := slices.ContainsFunc(t.sources, (*source).hasFailed)
 	hasTwoQueues, overtakes := t.resumed || len(t.sources) > 1 || hasFailed, t.unordered && (hasFailed || !t.isSwitched())
-	if len(t.gaps) == 0 || !hasTwoQueues {
+	if len(t.gaps) == 0 || !hasTwoQueues && !overtakes {
 		return
 	}
 	topo := t.carrier.tables.Topology()

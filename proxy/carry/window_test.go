@@ -37,10 +37,27 @@ func TestFullWindowEndsTheWaitForADeadBroker(t *testing.T) {
 		device.expectNothing()
 		east.send(w.numberMessages(20, 20)...)
 		device.expect(w.numberMessages(1, 20)...)
-		await.True(w, "the report of the device", func() bool {
-			got, _ := w.carrier.ListReordered(w.tables.Topology().SharedTopics[0].ID)
-			return slices.Contains(got, pump.Key)
-		})
+		w.awaitOrderReport()
+	})
+}
+
+// The old broker works, but a silent gateway could still give it an older message.
+func TestFullWindowBeforeTheSwitchIsReported(t *testing.T) {
+	forVersions(t, 1, func(w *world) {
+		w.tables.Write(&fsm.PutSharedTopic{Filter: commands})
+		w.undecided.Store(true)
+		device, east, _ := w.beginMove()
+		w.shorten(&w.carrier.timing.blind)
+		east.send(w.numberMessages(1, 20)...)
+		device.expect(w.numberMessages(1, 20)...)
+		w.awaitOrderReport()
+	})
+}
+
+func (w *world) awaitOrderReport() {
+	await.True(w, "the report of the device", func() bool {
+		got, _ := w.carrier.ListReordered(w.tables.Topology().SharedTopics[0].ID)
+		return slices.Contains(got, pump.Key)
 	})
 }
 
