@@ -18,7 +18,7 @@ func (n *Node) buildSharing(o Options, mux rpc.Mux) error {
 	parts := application.ShareOptions{Dial: n.commander.DialMember, RouteToDevice: n.router.RouteToDevice}
 	n.sharing = &sharing.Carrier{
 		Tables: n.tables, Peer: n.peer, Reaches: n.newTrial().ReachesMember, ListReordered: n.gateway.ListReordered,
-		File: filepath.Join(n.config.DataDir, fileSharedLosses),
+		File: filepath.Join(n.config.DataDir, fileSharedLosses), Logger: n.log,
 		Open: func(topic *fsm.SharedTopic) *application.Share { return n.listeners.OpenShare(topic, parts) },
 	}
 	n.fence.WatchShares(n.sharing.Flush)

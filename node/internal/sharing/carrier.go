@@ -12,6 +12,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -69,7 +70,8 @@ type Carrier struct {
 	// ListReordered returns carried devices that may have got the messages of a topic out of order.
 	ListReordered func(topic uint64) (devices []fsm.DeviceKey, more bool)
 	// File keeps the losses that the tables lack for the next start. It may be empty.
-	File string
+	File   string
+	Logger *slog.Logger // needed only with File
 
 	running, paused atomic.Bool
 	leaving         atomic.Bool // see HandOver

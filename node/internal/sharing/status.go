@@ -162,7 +162,12 @@ func (c *Carrier) raiseAlarms(t *fsm.Topology) {
 			losses.add(topic.Filter, fmt.Sprintf(text, topic.Filter, name))
 		}
 	}
-	c.unwritten.save(func(filter string) bool { return t.SharedTopic(filter) != nil })
+	if err := c.unwritten.save(func(filter string) bool { return t.SharedTopic(filter) != nil }); err != nil {
+		c.Logger.Error("losses of shared topics not saved; a restart would forget them", "error", err)
+	}
+	if err := c.unwritten.unreadable; err != nil && len(t.SharedTopics) > 0 {
+		losses.add("", fmt.Sprintf("brokers may have missed messages before this gateway started; it cannot read %s: %v", c.File, err))
+	}
 	c.Peer.SetAlarm(peer.AlarmShareStopped, stopped.String())
 	c.Peer.SetAlarm(peer.AlarmShareMember, degraded.String())
 	c.Peer.SetAlarm(peer.AlarmShareLoss, losses.String())

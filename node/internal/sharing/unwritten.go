@@ -2,6 +2,8 @@ package sharing
 
 import (
 	"encoding/json"
+	"errors"
+	"io/fs"
 	"maps"
 	"slices"
 	"time"
@@ -25,16 +27,25 @@ type unwritten struct {
 	members map[unwrittenMember]time.Time
 	shares  map[string]*application.Share // at the last update, by filter
 	unsaved bool
+	failing bool // the last write has failed
+
+	unreadable error // why the file could not be read at the time loaded, until save forgets that like a loss
+	loaded     time.Time
 }
 
-// load takes a file that it cannot read for an empty one, because that must not keep the topics from running.
+// load goes on without a file that it cannot read, because that must not keep the topics from running.
 func (u *unwritten) load(file string) {
-	u.file, u.members, u.shares = file, map[unwrittenMember]time.Time{}, map[string]*application.Share{}
+	*u = unwritten{file: file, members: map[unwrittenMember]time.Time{}, shares: map[string]*application.Share{}}
 	var saved []unwrittenMember
-	if text, err := durable.ReadFile(file, maxUnwrittenBytes); err == nil && json.Unmarshal(text, &saved) == nil {
-		for _, m := range saved {
-			u.members[m] = time.Now()
-		}
+	text, err := durable.ReadFile(file, maxUnwrittenBytes)
+	if err == nil {
+		err = json.Unmarshal(text, &saved)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		u.unreadable, u.loaded = err, time.Now()
+	}
+	for _, m := range saved {
+		u.members[m] = time.Now()
 	}
 }
 
@@ -74,7 +85,11 @@ func (u *unwritten) listLost(filter string) (names []string) {
 }
 
 // save forgets old losses and those of other topics, and writes the changes. After a failure, the next call tries again.
-func (u *unwritten) save(isShared func(filter string) bool) {
+// It returns only the first error in a row.
+func (u *unwritten) save(isShared func(filter string) bool) error {
+	if u.unreadable != nil && time.Since(u.loaded) >= lossMemory {
+		u.unreadable, u.unsaved = nil, true
+	}
 	maps.DeleteFunc(u.shares, func(filter string, _ *application.Share) bool { return !isShared(filter) })
 	for m, ended := range u.members {
 		if ended.IsZero() && !isShared(m.Filter) || !ended.IsZero() && time.Since(ended) >= lossMemory {
@@ -82,8 +97,13 @@ func (u *unwritten) save(isShared func(filter string) bool) {
 			u.unsaved = true
 		}
 	}
-	if u.unsaved && u.file != "" {
-		text, _ := json.Marshal(slices.Collect(maps.Keys(u.members))) // it has only strings
-		u.unsaved = durable.WriteFile(u.file, text) != nil
+	if !u.unsaved || u.file == "" {
+		return nil
 	}
+	text, _ := json.Marshal(slices.Collect(maps.Keys(u.members))) // it has only strings
+	err, wasFailing := durable.WriteFile(u.file, text), u.failing
+	if u.unsaved, u.failing = err != nil, err != nil; wasFailing {
+		return nil
+	}
+	return err
 }
