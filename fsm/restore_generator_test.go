@@ -396,6 +396,7 @@ func (o operator) makeNoteSharedTopic() Command {
 				Leg: leg, Filled: o.oneIn(2), Outdated: o.oneIn(2), Missed: o.Uint64N(3), Dropped: o.Uint64N(3),
 				LossMillis: orZero(o, o.pickTime()), Loss: orZero(o, "the broker was down"), Held: uint64(len(note.Members) % 2),
 				AwayMicros: int64(len(note.Members)), Unrecorded: len(note.Members) == 1, OnlyReceives: len(note.Members) == 0,
+				SessionDrops: uint64(len(note.Members)),
 			})
 			note.Settled, note.Writes = []string{"groups/1"}, SharedWrites{{
 				Topic: fmt.Sprint("groups/", len(legs)), Origin: leg, Micros: 1, Sum: 2, Deletes: true,

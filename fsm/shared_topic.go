@@ -59,6 +59,8 @@ type ShareMember struct {
 	Unrecorded bool `cbor:"10,keyasint,omitempty"`
 	// OnlyReceives says that the broker lacks MQTT 5, so its own messages do not cross.
 	OnlyReceives bool `cbor:"11,keyasint,omitempty"`
+	// SessionDrops is the broker's own count of the drops in the present session, as far as Dropped includes them.
+	SessionDrops uint64 `cbor:"12,keyasint,omitempty"`
 }
 
 // PutSharedTopic shares a filter, or changes the clusters and the credential of a shared one. It ends a stop.

@@ -13,7 +13,7 @@ func goldenSharedTopics() []Command {
 	return []Command{
 		&PutSharedTopic{Filter: "groups/#", Clusters: []ClusterName{"east", "west"}, Credential: "env:SHARE"},
 		&RemoveSharedTopic{Filter: "groups/#"},
-		&NoteSharedTopic{ID: 3, Stop: "a loop", Members: []ShareMember{{Leg{1, 2}, true, true, 4, 5, 1_790_000_000_123, "down", 0, 0, false, false}}},
+		&NoteSharedTopic{ID: 3, Stop: "a loop", Members: []ShareMember{{Leg{1, 2}, true, true, 4, 5, 1_790_000_000_123, "down", 0, 0, false, false, 0}}},
 	}
 }
 

@@ -15,7 +15,9 @@ const fileSharedLosses = "shared-losses"
 
 // buildSharing makes the carrier of shared topics, which uses the router and the server of applications.
 func (n *Node) buildSharing(o Options, mux rpc.Mux) error {
-	parts := application.ShareOptions{Dial: n.commander.DialMember, RouteToDevice: n.router.RouteToDevice}
+	parts := application.ShareOptions{
+		Dial: n.commander.DialMember, RouteToDevice: n.router.RouteToDevice, CountDrops: n.commander.CountDrops,
+	}
 	n.sharing = &sharing.Carrier{
 		Tables: n.tables, Peer: n.peer, Reaches: n.newTrial().ReachesMember, ListReordered: n.gateway.ListReordered,
 		File: filepath.Join(n.config.DataDir, fileSharedLosses), Logger: n.log,

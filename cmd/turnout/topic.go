@@ -241,9 +241,10 @@ MISSED counts copies that a broker refused, or that waited 10 s for it in vain. 
 them compete for about 10 s, and some messages count as missed although the other gateway delivers them. If a broker
 refuses the gateway's login, the messages that are published there wait in its queue, also those of applications.
 
-DROPPED counts messages that a broker dropped from the gateway's queue. Only Mosquitto's can be counted, when the next
-message comes. For any broker, a queue of about 1,000 after a reconnect, or at any time at EMQX, raises the alarm
-shared_topic_loss. A longer queue gives only a warning, so an overflow at another limit can pass without an alarm.`,
+DROPPED counts messages that a broker dropped from the gateway's queue, and the alarm shared_topic_loss reports them.
+Mosquitto's are counted when the next message comes. Those of EMQX 5 are counted after about 20 s, if the cluster or its
+channel has a management URL. Otherwise the gateway guesses: a queue of about 1,000 after a reconnect, or at any time at
+EMQX, raises the alarm. A longer queue gives only a warning, so an overflow at another limit can pass without an alarm.`,
 	}
 	return a.readCommand(c, func(ctx context.Context, cl *client.Client, args []string) error {
 		s, err := cl.SharedTopic(ctx, args[0])

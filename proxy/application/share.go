@@ -21,6 +21,8 @@ type ShareOptions struct {
 	Dial func(ctx context.Context, c *fsm.Cluster, n fsm.Node, credential string) (net.Conn, mqtt.Connect, error)
 	// RouteToDevice is [Router.Route] for the topics of known devices. It fails for all others.
 	RouteToDevice func(ctx context.Context, topic string, retain bool) (_ []fsm.Leg, done func(), _ error)
+	// CountDrops asks a cluster's management API about a session. It fails if the cluster has none that can tell, and may be nil.
+	CountDrops func(ctx context.Context, c *fsm.Cluster, clientID string) (dropped, sent uint64, _ error)
 }
 
 // Share carries the messages of one shared topic. It is a session without a client: each message that a leg brings goes
@@ -74,6 +76,7 @@ func (sh *Share) serve() {
 	helpers.Go(sh.followTables)
 	helpers.Go(sh.saveMembers)
 	helpers.Go(sh.fillMembers)
+	helpers.Go(sh.pollDrops)
 	for pause(sh.ctx, sh.srv.timers.check/10) {
 		sh.mu.Lock()
 		sh.noteTick()

@@ -15,10 +15,6 @@ import (
 )
 
 const (
-	// usualQueue is how many messages Mosquitto and EMQX queue for a session by default.
-	usualQueue = 1000
-	// emqxWindow is how many messages EMQX sends without a PUBACK by default.
-	emqxWindow = 32
 	// maxMissedTopics bounds the retained topics that a gateway remembers for an absent member.
 	maxMissedTopics = 100_000
 	maxNoteBytes    = 500 // of a text in the tables
@@ -59,10 +55,7 @@ type member struct {
 
 	progress uint64 // of its link, at the time moved
 	moved    time.Time
-	lastID   uint16 // of its last message
-	inRow    int    // messages with consecutive identifiers
-	queued   int    // messages since its link last had no queue
-	proofs   uint64 // of its link, when queued began to count
+	queue    queueWatch
 }
 
 // ShareStatus describes a shared topic that this gateway carries.
@@ -116,7 +109,8 @@ func (sh *Share) noteLink(k *link) {
 	if sh.readJournal(); m.AwayMicros != 0 {
 		m.left = time.UnixMicro(m.AwayMicros)
 	}
-	m.late, m.progress, m.moved, m.inRow, m.queued, m.proofs = false, 0, time.Now(), 0, 0, 0
+	m.late, m.progress, m.moved = false, 0, time.Now()
+	m.resetQueue(k)
 	// A broker queues nothing with QoS 0, and after a crash it returns with the session and the values of its last save.
 	m.doubted, m.partial, m.OnlyReceives = true, false, k.version != mqtt.V5
 	if m.setbacks++; m.joined && !k.sessionPresent {
@@ -126,49 +120,6 @@ func (sh *Share) noteLink(k *link) {
 			sh.noteLoss(m, "had lost the gateway's session, so messages that were published there meanwhile did not cross")
 		}
 	}
-}
-
-// watchQueue looks for signs that a broker's queue has overflowed, which brokers do not report. Mosquitto numbers a
-// message before it drops it, so a gap counts those. Other brokers show only how long the queue was. The caller holds the
-// session's lock.
-func (sh *Share) watchQueue(k *link, id uint16) {
-	m := sh.members[k.leg]
-	if m == nil {
-		return
-	}
-	gap := (int(id) - int(m.lastID) - 1 + 65535) % 65535
-	switch m.lastID = id; {
-	case gap == 0:
-		m.inRow++
-	case m.inRow >= usualQueue*9/10 && gap < 1<<15:
-		m.Dropped += uint64(gap)
-		sh.noteLoss(m, fmt.Sprintf("dropped %d messages before the gateway fetched them; raise its queue limit", gap))
-	default:
-		m.inRow = 0
-	}
-	if sh.judgeQueue(m, k); k.probe.proofsDue > 0 {
-		m.queued++
-	}
-}
-
-// judgeQueue reports a queue that a member has had for the gateway, once it has ended, if it was as long as the usual limit.
-func (sh *Share) judgeQueue(m *member, k *link) {
-	if m.proofs == k.probe.proofs {
-		return
-	}
-	resumed, least := m.proofs == 0 && k.sessionPresent, usualQueue
-	if !resumed {
-		least = usualQueue * 9 / 10 // the count begins only when the window is seen to be full
-	}
-	switch {
-	case m.queued < least, !resumed && k.probe.window >= backlog: // in a wide window, a burst needs no queue
-	case m.queued <= usualQueue*11/10 && (resumed || k.probe.window == emqxWindow):
-		sh.noteLoss(m, fmt.Sprintf("had about %d messages queued, which is the usual limit, so it has probably dropped more", m.queued))
-	default:
-		m.warning = fmt.Sprintf("had up to %d messages queued at %s; it has dropped any beyond its queue limit",
-			m.queued, time.Now().UTC().Format(time.RFC3339))
-	}
-	m.queued, m.proofs = 0, k.probe.proofs
 }
 
 func (sh *Share) noteLoss(m *member, text string) {

@@ -1,10 +1,13 @@
 package application
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
 
+	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/proxy/application/packet"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
@@ -47,4 +50,67 @@ func TestFullQueueOfAConnectedMemberIsReported(t *testing.T) {
 			wantEqual(t, "warning", m.Warning, "")
 		})
 	}
+}
+
+func (w *world) countDrops(_ context.Context, c *fsm.Cluster, _ string) (dropped, sent uint64, _ error) {
+	if counts := w.eastCounts.Load(); counts != nil && c.Name == "east" {
+		return counts[0], counts[1], nil
+	}
+	return 0, 0, errors.ErrUnsupported
+}
+
+func TestBrokersCountReplacesTheGuess(t *testing.T) {
+	const full = usualQueue + emqxWindow
+	for name, tc := range map[string]struct {
+		length int
+		counts *[2]uint64
+		loss   string
+	}{
+		"a small limit":           {200, &[2]uint64{7, 200}, "dropped 7 messages"},
+		"the usual limit":         {full, &[2]uint64{468, full}, "dropped 468 messages"},
+		"a large limit":           {full, &[2]uint64{0, full}, ""},
+		"the count is never new":  {full, &[2]uint64{0, 0}, "probably dropped"},
+		"the API stops answering": {full, nil, "probably dropped"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runShare(t, "devices/+/inbox", func(t *testing.T, w *world, sh *Share, _ *broker) {
+				w.eastCounts.Store(&[2]uint64{})
+				pass(time.Minute / 2)
+				w.drainQueue(tc.length, 0)
+				pass(15 * time.Second)
+				wantEqual(t, "loss before the count is new", findMember(sh, "east").Loss, "")
+				w.eastCounts.Store(tc.counts)
+				pass(countLag)
+				m := findMember(sh, "east")
+				wantText(t, m.Loss, tc.loss)
+				wantEqual(t, "nothing is reported", m.Loss+m.Warning == "", tc.loss == "")
+			})
+		})
+	}
+}
+
+func TestEachDropCountsOnce(t *testing.T) {
+	runShare(t, "groups/#", func(t *testing.T, w *world, sh *Share, _ *broker) {
+		wantDropped := func(sh *Share, count, want uint64) {
+			t.Helper()
+			w.eastCounts.Store(&[2]uint64{count})
+			pass(12 * time.Second)
+			wantEqual(t, "dropped", findMember(sh, "east").Dropped, want)
+		}
+		wantDropped(sh, 5, 5)
+		wantDropped(sh, 8, 8)
+		sh.Close()
+		next := w.gateways[1].OpenShare(w.Topology().SharedTopic("groups/#"), sh.opts)
+		defer next.Close()
+		wantDropped(next, 10, 10)
+
+		w.east.mu.Lock()
+		clear(w.east.sessions)
+		w.east.mu.Unlock()
+		w.eastCounts.Store(nil)
+		w.east.behave(behaviour{down: true})
+		w.east.behave(behaviour{})
+		pass(5 * time.Second)
+		wantDropped(next, 12, 22)
+	})
 }

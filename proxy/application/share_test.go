@@ -29,6 +29,7 @@ func runShare(t *testing.T, filter string, test func(t *testing.T, w *world, sh 
 			RouteToDevice: func(ctx context.Context, topic string, retain bool) ([]fsm.Leg, func(), error) {
 				return w.Route(ctx, topic, retain, []fsm.ClusterName{fsm.AllClusters})
 			},
+			CountDrops: w.countDrops,
 		})
 		defer sh.Close()
 		pass(4 * time.Second)

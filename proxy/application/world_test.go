@@ -38,6 +38,8 @@ type world struct {
 	questions      atomic.Int64 // for the latest place of a device, to other gateways
 	devicesStay    atomic.Bool  // at brokers that have left the tables
 	retainedRoutes atomic.Int64 // routes that were asked for a retained message
+
+	eastCounts atomic.Pointer[[2]uint64] // dropped and sent messages in the management API of east; nil if it has none
 }
 
 func runWorld(t *testing.T, test func(*testing.T, *world)) {

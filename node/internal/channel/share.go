@@ -3,9 +3,11 @@ package channel
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net"
 
 	"github.com/turnout-mqtt/turnout/fsm"
+	"github.com/turnout-mqtt/turnout/node/upstream/driver"
 	"github.com/turnout-mqtt/turnout/proxy/mqtt"
 )
 
@@ -21,4 +23,16 @@ func (c *Commander) DialMember(
 		ch.URL = ""
 	}
 	return c.DialChannel(ctx, &own, node)
+}
+
+// CountDrops asks the management API of a cluster, or else that of its channel, about a session. See [driver.DropCounter].
+// It fails for independent nodes, because each has a session with that client identifier.
+func (c *Commander) CountDrops(ctx context.Context, cluster *fsm.Cluster, clientID string) (dropped, sent uint64, _ error) {
+	for _, spec := range []fsm.ClusterSpec{c.http.SpecOf(cluster), c.makePublisherSpec(cluster)} {
+		api, ok := c.drivers.NewDriver(spec, c.http).(driver.DropCounter)
+		if ok && len(spec.ManagementURLs) > 0 && len(cluster.Legs()) == 1 {
+			return api.CountDrops(ctx, clientID)
+		}
+	}
+	return 0, 0, errors.ErrUnsupported
 }

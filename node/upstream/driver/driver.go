@@ -1,8 +1,8 @@
 // Package driver says what Turnout can ask of a broker product, and has the tools that all drivers share.
 //
 // A [Driver] lists the nodes of a cluster. It declares what else it can do by implementing [Publisher],
-// [ClientLookup], [ClientLister], [MountpointReader] or [SessionDeleter]. It connects only through the [Guard]. Its
-// errors are of type [*Error] and never contain a broker's text, a credential or a payload.
+// [ClientLookup], [ClientLister], [MountpointReader], [DropCounter] or [SessionDeleter]. It connects only through the
+// [Guard]. Its errors are of type [*Error] and never contain a broker's text, a credential or a payload.
 package driver
 
 import (
@@ -40,6 +40,13 @@ type ClientLookup interface {
 type SessionDeleter interface {
 	ClientLookup // to find out first whose session it is
 	DeleteSession(ctx context.Context, clientID string) (existed bool, err error)
+}
+
+// DropCounter is a driver that can tell whether the queue of a session has overflowed.
+type DropCounter interface {
+	// CountDrops returns the messages that the session's queue has dropped, and those sent on its present connection. Both
+	// counts can be many seconds old. A missing session is an error.
+	CountDrops(ctx context.Context, clientID string) (dropped, sent uint64, err error)
 }
 
 // Client is a session as the broker knows it.

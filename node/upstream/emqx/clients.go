@@ -27,6 +27,19 @@ func (d restAPI) Client(ctx context.Context, clientID string) (*driver.Client, e
 	return &driver.Client{Connected: *reply.Connected, Username: reply.Username}, nil
 }
 
+// CountDrops implements driver.DropCounter.
+func (d restAPI) CountDrops(ctx context.Context, clientID string) (dropped, sent uint64, err error) {
+	body, found, err := d.requestClient(ctx, http.MethodGet, clientID, "")
+	var reply struct {
+		Dropped *uint64 `json:"mqueue_dropped"`
+		Sent    uint64  `json:"send_msg"`
+	}
+	if !found || json.Unmarshal(body, &reply) != nil || reply.Dropped == nil {
+		return 0, 0, cmp.Or(err, driver.BadAnswer("the answer has no count of dropped messages"))
+	}
+	return *reply.Dropped, reply.Sent, nil
+}
+
 // Subscriptions implements driver.ClientLookup.
 func (d restAPI) Subscriptions(ctx context.Context, clientID string) (filters []string, err error) {
 	body, found, err := d.requestClient(ctx, http.MethodGet, clientID, "/subscriptions")
