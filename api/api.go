@@ -66,8 +66,6 @@ type Options struct {
 	Applications Applications
 	// SharedTopics may be nil: then the state of each shared topic is unknown.
 	SharedTopics SharedTopics
-	// ShareTrial may be nil: then a filter is shared without a login at its brokers.
-	ShareTrial ShareTrial
 	// Assessor may be nil: then changes have no findings, and those that have no other dry run refuse one.
 	Assessor Assessor
 	// ClusterChecker may be nil: then a check finds nothing that the tables do not refuse.

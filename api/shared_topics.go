@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -14,12 +13,6 @@ import (
 type SharedTopics interface {
 	// ListSharedTopics returns within seconds, whatever the gateways do.
 	ListSharedTopics(ctx context.Context) client.SharedTopicList
-}
-
-// ShareTrial tries a shared topic at its brokers before it is stored.
-type ShareTrial interface {
-	// TryShare logs in at each member and subscribes. It publishes nothing, and returns within seconds.
-	TryShare(ctx context.Context, share *fsm.PutSharedTopic) []client.Finding
 }
 
 // SharedTopicPath is the part of a path that names a shared topic.
@@ -92,14 +85,7 @@ func (a *API) shareTopic(ctx context.Context, in *shareTopicInput) (*answer[clie
 	if err := cmd.Validate(); err != nil {
 		return nil, err
 	}
-	found, err := a.assess(ctx, []fsm.Command{cmd}, in.DryRun, in.Force)
-	if err != nil {
-		return nil, err
-	}
-	if found, err = a.tryShare(ctx, cmd, found, in.ChangeParams); err != nil {
-		return nil, err
-	}
-	res, err := a.writeAssessed(ctx, cmd, found, in.ChangeParams, 0, false)
+	res, err := a.change(ctx, cmd, in.ChangeParams, 0, false)
 	if err != nil {
 		return nil, err
 	}
@@ -127,23 +113,6 @@ func mergeShare(topo *fsm.Topology, filter string, sent client.SharedTopicSpec) 
 		}
 	}
 	return cmd
-}
-
-// tryShare adds what the brokers say to an assessment, and fails if one of them refuses a write that is not forced.
-func (a *API) tryShare(
-	ctx context.Context, cmd *fsm.PutSharedTopic, found *client.Assessment, p ChangeParams,
-) (*client.Assessment, error) {
-	if a.opts.ShareTrial == nil {
-		return found, nil
-	}
-	found = cmp.Or(found, &client.Assessment{Findings: []client.Finding{}})
-	found.Findings = append(found.Findings, a.opts.ShareTrial.TryShare(ctx, cmd)...)
-	if p.DryRun || p.Force || !found.Blocks() {
-		return found, nil
-	}
-	refused := refuseLoss(found)
-	refused.Detail = "nothing was changed, because the filter cannot be shared at a broker; force shares it all the same"
-	return nil, refused
 }
 
 type unshareTopicInput struct {

@@ -1,15 +1,12 @@
 package api_test
 
 import (
-	"context"
 	"net/http"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/turnout-mqtt/turnout/api"
 	"github.com/turnout-mqtt/turnout/api/client"
-	"github.com/turnout-mqtt/turnout/fsm"
 )
 
 func TestFiltersSurviveThePath(t *testing.T) {
@@ -70,29 +67,6 @@ func TestSharedTopicRefusals(t *testing.T) {
 	} {
 		if status, _, body := g.do(t, c.call); status != c.status || !strings.Contains(body, `"path.filter"`) {
 			t.Errorf("%s %s: %d %s", c.method, c.path, status, body)
-		}
-	}
-}
-
-// refusingBrokers refuse every filter.
-type refusingBrokers struct{}
-
-func (refusingBrokers) TryShare(context.Context, *fsm.PutSharedTopic) []client.Finding {
-	return []client.Finding{{Kind: "share_refused", Blocks: true, Message: "wrong password"}}
-}
-
-func TestRefusedLoginNeedsForce(t *testing.T) {
-	g := newRig(t, func(o *api.Options) { o.Assessor, o.ShareTrial = &objector{}, refusingBrokers{} })
-	g.west(t)
-	for _, step := range []struct {
-		query  string
-		status int
-		stored bool
-	}{{"?dry_run=true", 200, false}, {"", 409, false}, {"?force=true", 200, true}} {
-		status, _, body := g.do(t, call{method: "PUT", path: "/v1/shared-topics/a" + step.query, body: `{}`})
-		stored := g.tables.Topology().SharedTopic("a") != nil
-		if status != step.status || stored != step.stored || !strings.Contains(body, "wrong password") {
-			t.Errorf("%q: %d %s; stored %v", step.query, status, body, stored)
 		}
 	}
 }

@@ -15,7 +15,7 @@ func (n *Node) newAssessor() *assess.Assessor {
 		Tables: n.tables, CountSessions: n.fleet.CountSessions, FindConnected: n.findConnected,
 		IsRunning: n.locator.IsRunning, TryChannel: n.tryChannel, ListApplications: n.listAllApplications,
 		PredictRemoval: n.applications.PredictRemoval, GatherEarlyValues: n.applications.GatherEarlyValues,
-		FindQuorumZone: n.findQuorumZone,
+		FindQuorumZone: n.findQuorumZone, TryShare: n.tryShare,
 		LacksMQTT5: func(ctx context.Context, c *fsm.Cluster) bool {
 			return trial.LacksMQTT5(ctx, c, n.gateway.Brokers().ConnectAs)
 		},

@@ -204,7 +204,6 @@ func (n *Node) buildAPI(o Options, mux rpc.Mux) (err error) {
 
 		Assessor: n.assessor, Adopter: n.newAdopter(), ClusterChecker: checker{upstream.NewChecker(n.guard), n.newTrial()},
 		DiscoveryWait:  2 * time.Second,
-		ShareTrial:     shareTrial{n.newTrial()},
 		Tracer:         tracing.New(&rpc.Gateways{Tables: n.tables, Asker: n.peer}, n.gateway.Traces(), mux),
 		AlarmHistory:   n.history,
 		Offenders:      n.offenders,

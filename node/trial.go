@@ -10,15 +10,15 @@ import (
 	"github.com/turnout-mqtt/turnout/node/internal/trial"
 )
 
-// The kinds of findings about a new shared topic.
+// The kinds of findings about the login of a shared topic.
 const (
 	// A broker refuses the login or the filter of a shared topic, or this gateway cannot read the credential. This is a
-	// loss, and blocks the change.
+	// loss. It blocks a change of the topic. The dry run of a new or changed cluster has it too, where it does not block.
 	kindShareRefused = "share_refused"
 	// A warning that a broker of a shared topic lacks MQTT 5. Its own messages do not cross, and applications that also
 	// reach it hear copies twice.
 	kindShareOnlyReceives = "share_only_receives"
-	// A warning that a broker of a shared topic cannot be reached within 4 seconds.
+	// A warning that a broker of a shared topic cannot be reached within 4 seconds, or has not been discovered yet.
 	kindShareNotTried = "share_not_tried"
 )
 
@@ -38,25 +38,23 @@ func (n *Node) tryChannel(ctx context.Context, c *fsm.Cluster, node fsm.Node) (p
 	return problems, err
 }
 
-// shareTrial implements api.ShareTrial.
-type shareTrial struct{ trial trial.Trial }
-
-// TryShare turns each problem into a finding. Only a broker's refusal blocks.
-func (s shareTrial) TryShare(ctx context.Context, share *fsm.PutSharedTopic) (found []client.Finding) {
-	for _, p := range s.trial.TryShare(ctx, s.trial.Tables.Topology(), share) {
-		f := client.Finding{Count: len(p.Members), Unit: "broker", Message: "at " + p.DescribeMembers() + ", " + p.Cause}
+// tryShare turns each problem of a shared topic into a finding. Only a broker's refusal blocks.
+func (n *Node) tryShare(ctx context.Context, topo *fsm.Topology, share *fsm.PutSharedTopic) (found []client.Finding) {
+	for _, p := range n.newTrial().TryShare(ctx, topo, share) {
+		f, format := client.Finding{Count: len(p.Members), Unit: "broker"}, "messages on %.64q cannot cross to or from %s: %s"
 		switch p.Outcome {
 		case trial.ShareRefused:
 			f.Kind, f.Severity, f.Blocks = kindShareRefused, client.SeverityLoss, true
-			f.Remedy = "give --credential a login that may subscribe and publish on the filter, or choose other --clusters"
+			f.Remedy = `give the cluster's channel, or "turnout topic share --credential", a login that may subscribe and ` +
+				"publish on the filter, or choose other --clusters"
 		case trial.ShareOnlyReceives:
-			f.Kind, f.Severity = kindShareOnlyReceives, client.SeverityWarning
+			f.Kind, f.Severity, format = kindShareOnlyReceives, client.SeverityWarning, "for %.64q at %s, %s"
 			f.Remedy = "enable MQTT 5 there, or choose other --clusters"
 		case trial.ShareUnknown:
-			f.Kind, f.Severity = kindShareNotTried, client.SeverityWarning
-			f.Message = "the login could not be tried at " + p.DescribeMembers() + ": " + p.Cause
+			f.Kind, f.Severity, format = kindShareNotTried, client.SeverityWarning, "the login for %.64q could not be tried at %s: %s"
 			f.Remedy = `the gateways keep trying, and "turnout topic show" has the state`
 		}
+		f.Message = fmt.Sprintf(format, share.Filter, p.DescribeMembers(), p.Cause)
 		found = append(found, f)
 	}
 	return found

@@ -99,6 +99,7 @@ func (a *Assessor) AssessCommands(ctx context.Context, commands []fsm.Command, d
 		}
 	}
 	t.reportTopology(ctx, a.o.Tables.DevicesIn)
+	t.tryShares(ctx, commands)
 	return t.Finish(ctx), nil
 }
 
