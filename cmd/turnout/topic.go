@@ -75,7 +75,8 @@ Some brokers close the connection for a message that others accept: a control ch
 empty Response Topic or one with a wildcard, a payload that is falsely declared as UTF-8, or over 128 topic levels. The
 gateway sends the first message of such a kind alone, with QoS 1. If the broker closes the connection twice, it gets
 none of that kind for ten minutes, and they count as missed. Any other message with QoS 1 is given up after three closed
-connections, and its topic for a minute after two such messages in a row.
+connections, and its topic for a minute after two such messages in a row. If a broker disconnects with "not authorized",
+the next copy on each of the latest topics with QoS 0 also goes alone and with QoS 1.
 
 "turnout topic show" warns of conflicts, refused values and missed deletions.`
 	return c

@@ -211,6 +211,9 @@ func (k *link) writePublish(p packet.Publish, t *transfer) {
 		k.inFlight[p.ID] = t
 		k.wakeIfPaused()
 	} else {
+		if k.session.share != nil {
+			k.unanswered.add(p.Topic)
+		}
 		t.settle(outcome{})
 	}
 	k.out.buffer = p.Append(k.out.buffer, k.version)

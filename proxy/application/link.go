@@ -46,6 +46,7 @@ type link struct {
 	waiting          queue[*transfer]
 	inFlight         map[uint16]*transfer
 	alone            bool // the message in flight is suspected of breaking links, so no other joins it
+	unanswered       recentTopics
 	requests         map[uint16]*exchange
 	denied           map[string]byte // filters that the broker refused, with its code
 	shares           bool            // it is known to deliver to shared subscriptions
@@ -278,6 +279,9 @@ func (k *link) readControl(h packet.Header) error {
 		d, _ := packet.ParseDisconnect(body, k.version) // the link ends either way
 		if d.Code == mqtt.CodeSessionTakenOver {
 			return errors.New("another connection took the session; " + takeoverAdvice)
+		}
+		if d.Code == mqtt.CodeNotAuthorized {
+			k.suspectUnanswered()
 		}
 		return fmt.Errorf("the broker sent DISCONNECT with reason code 0x%02X", d.Code)
 	}

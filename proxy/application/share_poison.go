@@ -1,6 +1,7 @@
 package application
 
 import (
+	"fmt"
 	"hash/maphash"
 	"time"
 
@@ -10,14 +11,15 @@ import (
 
 // One broker can accept a message for which another closes the connection. That broker then sends its own unacknowledged
 // messages again, which may be poison for the first. So a Share remembers what a member does not take, and counts such copies as
-// missed without sending them. A copy that may be poison travels alone, so that no other is blamed. This file needs the
-// session's lock.
+// missed without sending them. A copy that may be poison travels alone, so that no other is blamed. Except for
+// suspectUnanswered, this file needs the session's lock.
 
 const (
 	// hazardMemory is how long a hazard stays refused. The other causes are access rules, which change sooner.
-	hazardMemory   = 10 * time.Minute
-	topicMemory    = time.Minute
-	maxPoisonKinds = 1000
+	hazardMemory    = 10 * time.Minute
+	topicMemory     = time.Minute
+	maxPoisonKinds  = 1000
+	maxRecentTopics = 32
 )
 
 // poisonKind is a set of messages. Only one field is set.
@@ -110,4 +112,39 @@ func (k *link) clearSuspicion(m *message) {
 		delete(p.suspects, itself)
 		p.harmless[cause.hazards] = true
 	}
+}
+
+// recentTopics has the topics of a link's last copies with QoS 0. The zero value is ready.
+type recentTopics struct {
+	ring [][]byte
+	last int
+}
+
+func (r *recentTopics) add(topic []byte) {
+	if r.last++; r.ring == nil {
+		r.ring = make([][]byte, maxRecentTopics)
+	}
+	r.last %= maxRecentTopics
+	r.ring[r.last] = append(r.ring[r.last][:0], topic...)
+}
+
+// suspectUnanswered handles a broker that disconnects for lack of rights, as EMQX can. If copies with QoS 0 may be the cause,
+// the next ones on their topics travel alone and with QoS 1, which finds the forbidden topic.
+func (k *link) suspectUnanswered() {
+	sh, recent := k.session.share, &k.unanswered
+	k.session.mu.Lock()
+	defer k.session.mu.Unlock()
+	if recent.ring == nil || sh.members[k.leg] == nil {
+		return
+	}
+	to := sh.members[k.leg]
+	to.poisons.prepare()
+	for _, topic := range recent.ring {
+		kind := poisonKind{topic: maphash.Bytes(to.poisons.seed, topic)}
+		if _, known := to.poisons.suspects[kind]; !known && topic != nil {
+			to.poisons.suspects[kind] = time.Time{}
+		}
+	}
+	sh.noteLoss(to, fmt.Sprintf("closed the connection for lack of rights, so it may have missed messages with QoS 0, "+
+		"such as one on %.128q; check its access rules", recent.ring[recent.last]))
 }

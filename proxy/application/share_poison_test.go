@@ -68,3 +68,21 @@ func TestPoisonWithoutAHazardIsRemembered(t *testing.T) {
 		}
 	})
 }
+
+func TestRuleThatDisconnectsForQoS0IsLearned(t *testing.T) {
+	runPoison(t, func(t *testing.T, w *refusalWorld, send func(packet.Publish)) {
+		w.west.locked(func() { w.west.forbidden = "groups/secret" })
+		send(packet.Publish{Topic: []byte("groups/a"), Payload: []byte("first")})
+		send(packet.Publish{Topic: []byte("groups/secret"), Payload: []byte("0")})
+		wantText(t, findMember(w.share, "west").Loss, "groups/secret")
+		for i := range byte(4) {
+			send(packet.Publish{Topic: []byte("groups/secret"), Payload: []byte{'1' + i}})
+		}
+		send(packet.Publish{Topic: []byte("groups/a"), Payload: []byte("last")})
+		w.west.locked(func() {
+			wantEqual(t, "closed connections", w.west.closings, 3)
+			wantEqual(t, "heard at west", w.west.heard, "first;last;")
+		})
+		wantEqual(t, "missed", findMember(w.share, "west").Missed, 4)
+	})
+}

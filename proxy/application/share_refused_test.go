@@ -11,14 +11,15 @@ import (
 
 // valueStore makes a broker answer messages and list retained values. The broker's lock guards it.
 type valueStore struct {
-	broker   *broker
-	leg      *peer
-	values   map[string]packet.Publish
-	denies   bool
-	refusals int
-	closesOn string // the start of a payload
-	closings int
-	heard    string // the payloads that subscribers get from the gateway, each followed by a semicolon
+	broker    *broker
+	leg       *peer
+	values    map[string]packet.Publish
+	denies    bool
+	refusals  int
+	closesOn  string // the start of a payload
+	forbidden string // a topic that gets a DISCONNECT
+	closings  int
+	heard     string // the payloads that subscribers get from the gateway, each followed by a semicolon
 }
 
 func (s *valueStore) answerPublish(from *peer, r received) []byte {
@@ -27,6 +28,10 @@ func (s *valueStore) answerPublish(from *peer, r received) []byte {
 		s.closings++
 		from.Close()
 		return nil
+	}
+	if string(p.Topic) == s.forbidden {
+		s.closings++
+		return packet.Disconnect{Code: mqtt.CodeNotAuthorized}.Append(nil, mqtt.V5)
 	}
 	ack := packet.Ack{Type: mqtt.PUBACK, ID: p.ID}
 	if s.denies {
