@@ -80,6 +80,14 @@ func (s *session) resizeRanges() {
 		s.expiry > 0 && s.srv.opts.Tables.Topology().Features < fsm.Level7 {
 		return
 	}
+	if s.moveRanges(more) {
+		s.noteChange()
+	}
+	s.deliverMessages()
+}
+
+// moveRanges takes one step towards ranges of 1+more slots.
+func (s *session) moveRanges(more uint16) (moved bool) {
 	var taken slotMap
 	for id := range s.inbound.open {
 		taken[(id-1)/idsPerSlot] = true
@@ -88,13 +96,17 @@ func (s *session) resizeRanges() {
 		taken.take(l.ids)
 	}
 	for _, l := range s.legs {
-		if r, found := taken.findFree(more); found && misfits(l) {
+		if r, found := taken.findFree(more); found && l.ids.moreSlots != more {
 			taken.take(r)
-			l.ids = r
-			s.noteChange()
+			l.ids, moved = r, true
 		}
 	}
-	s.deliverMessages()
+	for _, l := range s.legs {
+		if !moved && l.ids.moreSlots < more {
+			l.ids, moved = taken.makeWay(l.ids, more)
+		}
+	}
+	return moved
 }
 
 // slotMap says which slots are taken.
@@ -113,4 +125,17 @@ func (m *slotMap) findFree(more uint16) (_ idRange, found bool) {
 		}
 	}
 	return idRange{}, false
+}
+
+// makeWay returns a free range of the same size for a range that itself splits the room for a wider one, or else r.
+func (m *slotMap) makeWay(r idRange, more uint16) (_ idRange, moves bool) {
+	without, with := *m, *m
+	clear(without[r.slot : r.slot+r.moreSlots+1])
+	if room, found := without.findFree(more); found {
+		with.take(room)
+		if aside, found := with.findFree(r.moreSlots); found {
+			return aside, true
+		}
+	}
+	return r, false
 }

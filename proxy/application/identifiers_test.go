@@ -2,6 +2,8 @@ package application
 
 import (
 	"fmt"
+	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -101,4 +103,28 @@ func TestRangesFollowTheNumberOfLegs(t *testing.T) {
 			wantEqual(t, fmt.Sprint("slots of ", legs, " legs"), len(owners), legs*step.slots)
 		}
 	})
+}
+
+// Legs leave at different times, so those that stay can be anywhere.
+func TestThreeLegsAlwaysFindWideRanges(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 2000 {
+		s, taken := &session{}, slotMap{}
+		for len(s.legs) < 3 {
+			r := idRange{moreSlots: []uint16{0, 2, 8, 25}[random.IntN(4)]}
+			if r.slot = uint16(random.IntN(maxLegs - int(r.moreSlots))); !slices.Contains(taken[r.slot:r.slot+r.moreSlots+1], true) {
+				taken.take(r)
+				s.legs = append(s.legs, &leg{ids: r})
+			}
+		}
+		start := []idRange{s.legs[0].ids, s.legs[1].ids, s.legs[2].ids}
+		for range 10 {
+			s.moveRanges(25)
+		}
+		taken = slotMap{}
+		for _, l := range s.legs {
+			taken.take(l.ids)
+		}
+		wantEqual(t, fmt.Sprint("slots after ", start), len(slices.DeleteFunc(taken[:], func(is bool) bool { return !is })), 3*26)
+	}
 }
