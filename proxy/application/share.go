@@ -21,7 +21,8 @@ type ShareOptions struct {
 	Dial func(ctx context.Context, c *fsm.Cluster, n fsm.Node, credential string) (net.Conn, mqtt.Connect, error)
 	// RouteToDevice is [Router.Route] for the topics of known devices. It fails for all others.
 	RouteToDevice func(ctx context.Context, topic string, retain bool) (_ []fsm.Leg, done func(), _ error)
-	// CountDrops asks a cluster's management API about a session. It fails if the cluster has none that can tell, and may be nil.
+	// CountDrops asks a cluster's management API about a session. Without one that can tell, it returns
+	// [errors.ErrUnsupported]. It may be nil.
 	CountDrops func(ctx context.Context, c *fsm.Cluster, clientID string) (dropped, sent uint64, _ error)
 }
 

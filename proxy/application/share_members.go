@@ -301,7 +301,7 @@ func (sh *Share) Status() ShareStatus {
 		case k.version != mqtt.V5:
 			out.Warning = "it only receives, because it lacks MQTT 5; messages that are published there do not cross"
 		}
-		out.Problem = cmp.Or(out.Problem, m.refusal.describe())
+		out.Problem = cmp.Or(out.Problem, m.refusal.describe(), m.queue.describeFailure())
 		status.Members = append(status.Members, out)
 	}
 	return status

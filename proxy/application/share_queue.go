@@ -2,6 +2,7 @@ package application
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -28,14 +29,17 @@ type queueWatch struct {
 	proofs uint64 // of its link, when queued began to count
 
 	active    time.Time // when its link began, or had its last message with QoS 1
-	isCounted bool      // its management API has answered the last question
-	suspicion longQueue // waits for that API
+	hadQueue  time.Time // when it last had more than a window of messages
+	suspicion longQueue // waits for its management API
+	counted   time.Time // when that API last answered, or turned out not to exist
+	failure   error     // of the last question; errors.ErrUnsupported without an API
+	failing   time.Time // since when an API fails; zero unless it does
 }
 
 // longQueue is a queue that may have overflowed. The zero value is none.
 type longQueue struct {
 	length   int
-	isUsual  bool // it had the length of the usual limit
+	isUsual  bool // it fits an overflow at the usual limit
 	ended    time.Time
 	received uint64 // by the link until then
 }
@@ -85,12 +89,16 @@ func (sh *Share) judgeQueue(m *member, k *link) {
 	if !resumed {
 		least = usualQueue * 9 / 10 // the count begins only when the window is seen to be full
 	}
+	if q.queued > emqxWindow {
+		q.hadQueue = time.Now()
+	}
 	if q.queued >= least && (resumed || k.probe.window < backlog) { // in a wide window, a burst needs no queue
-		found := longQueue{q.queued, q.queued <= usualQueue*11/10 && (resumed || k.probe.window == emqxWindow), time.Now(), k.probe.received}
-		if q.suspicion.length == 0 || found.isUsual && !q.suspicion.isUsual {
-			q.suspicion = found
+		// On a running link, new messages refill the queue, so their number says nothing about its limit.
+		isUsual := resumed && q.queued <= usualQueue*11/10 || !resumed && k.probe.window == emqxWindow
+		if q.suspicion.length == 0 || isUsual && !q.suspicion.isUsual {
+			q.suspicion = longQueue{q.queued, isUsual, time.Now(), k.probe.received}
 		}
-		if !q.isCounted {
+		if q.failure != nil || sh.opts.CountDrops == nil {
 			sh.reportSuspicion(m)
 		}
 	}
@@ -100,12 +108,23 @@ func (sh *Share) judgeQueue(m *member, k *link) {
 func (sh *Share) reportSuspicion(m *member) {
 	switch s := m.queue.suspicion; {
 	case s.isUsual:
-		sh.noteLoss(m, fmt.Sprintf("had about %d messages queued, which is the usual limit, so it has probably dropped more", s.length))
+		sh.noteLoss(m, fmt.Sprintf("sent about %d messages from its queue, which reaches the usual limit, so it may have dropped others", s.length))
 	case s.length > 0:
 		m.warning = fmt.Sprintf("had up to %d messages queued at %s; if that is over its queue limit, it has dropped some",
 			s.length, s.ended.UTC().Format(time.RFC3339))
 	}
 	m.queue.suspicion = longQueue{}
+}
+
+// isUncounted reports whether the management API has yet to give a count that is newer than a time.
+func (q *queueWatch) isUncounted(since time.Time) bool { return q.counted.Before(since.Add(countLag)) }
+
+// describeFailure is empty unless a member has had a queue, and its management API does not say whether that overflowed.
+func (q *queueWatch) describeFailure() string {
+	if q.failing.IsZero() || time.Since(q.failing) < countLag/2 || q.hadQueue.IsZero() || !q.isUncounted(q.hadQueue) {
+		return ""
+	}
+	return cutText("it may have dropped messages, which its management API does not count: "+q.failure.Error(), maxNoteBytes)
 }
 
 // pollDrops asks about the members that have lately had messages, until the Share ends.
@@ -114,7 +133,7 @@ func (sh *Share) pollDrops() {
 		var asking sync.WaitGroup
 		sh.mu.Lock()
 		for l, m := range sh.members {
-			if k := l.link; k != nil && time.Since(m.queue.active) < countLag || m.queue.suspicion.length > 0 {
+			if k := l.link; k != nil && m.queue.isUncounted(m.queue.active) || m.queue.suspicion.length > 0 {
 				asking.Go(func() { sh.askForDrops(l, m, k) })
 			}
 		}
@@ -124,7 +143,9 @@ func (sh *Share) pollDrops() {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	for _, m := range sh.members {
-		sh.reportSuspicion(m)
+		if m.queue.counted.IsZero() { // otherwise the next gateway gets the count
+			sh.reportSuspicion(m)
+		}
 	}
 }
 
@@ -140,7 +161,15 @@ func (sh *Share) askForDrops(l *leg, m *member, k *link) {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	q := &m.queue
-	if q.isCounted = err == nil; q.isCounted && l.link == k { // otherwise the count may be that of a lost session
+	if sh.ctx.Err() != nil || err == nil && l.link != k { // the count may be that of a lost session
+		return
+	}
+	if q.failure = err; err == nil || errors.Is(err, errors.ErrUnsupported) {
+		q.counted, q.failing = time.Now(), time.Time{}
+	} else if q.failing.IsZero() {
+		q.failing = time.Now()
+	}
+	if err == nil {
 		if dropped > m.SessionDrops {
 			sh.noteOverflow(m, dropped-m.SessionDrops)
 		}
@@ -148,7 +177,7 @@ func (sh *Share) askForDrops(l *leg, m *member, k *link) {
 			q.suspicion = longQueue{}
 		}
 	}
-	if !q.isCounted || time.Since(q.suspicion.ended) > countLag {
+	if err != nil || time.Since(q.suspicion.ended) > countLag {
 		sh.reportSuspicion(m)
 	}
 }

@@ -42,7 +42,7 @@ func TestFullQueueOfAConnectedMemberIsReported(t *testing.T) {
 	for _, tc := range []struct {
 		length, unseen int
 		reported       bool
-	}{{usualQueue / 2, 0, false}, {usualQueue + emqxWindow, 0, true}, {usualQueue + emqxWindow, 100, true}} {
+	}{{usualQueue / 2, 0, false}, {usualQueue + emqxWindow, 0, true}, {usualQueue + emqxWindow, 100, true}, {3 * usualQueue, 0, true}} {
 		runShare(t, "devices/+/inbox", func(t *testing.T, w *world, sh *Share, _ *broker) {
 			w.drainQueue(tc.length, tc.unseen)
 			m := findMember(sh, "east")
@@ -52,8 +52,14 @@ func TestFullQueueOfAConnectedMemberIsReported(t *testing.T) {
 	}
 }
 
+// refusedKey, as world.eastCounts, makes the API fail.
+var refusedKey = new([2]uint64)
+
 func (w *world) countDrops(_ context.Context, c *fsm.Cluster, _ string) (dropped, sent uint64, _ error) {
 	if counts := w.eastCounts.Load(); counts != nil && c.Name == "east" {
+		if counts == refusedKey {
+			return 0, 0, errors.New("unauthorized")
+		}
 		return counts[0], counts[1], nil
 	}
 	return 0, 0, errors.ErrUnsupported
@@ -69,8 +75,8 @@ func TestBrokersCountReplacesTheGuess(t *testing.T) {
 		"a small limit":           {200, &[2]uint64{7, 200}, "dropped 7 messages"},
 		"the usual limit":         {full, &[2]uint64{468, full}, "dropped 468 messages"},
 		"a large limit":           {full, &[2]uint64{0, full}, ""},
-		"the count is never new":  {full, &[2]uint64{0, 0}, "probably dropped"},
-		"the API stops answering": {full, nil, "probably dropped"},
+		"the count is never new":  {full, &[2]uint64{0, 0}, "may have dropped"},
+		"the API stops answering": {full, refusedKey, "may have dropped"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runShare(t, "devices/+/inbox", func(t *testing.T, w *world, sh *Share, _ *broker) {
@@ -112,5 +118,33 @@ func TestEachDropCountsOnce(t *testing.T) {
 		w.east.behave(behaviour{})
 		pass(5 * time.Second)
 		wantDropped(next, 12, 22)
+	})
+}
+
+func TestFailingAPIIsReportedAndAskedAgain(t *testing.T) {
+	runShare(t, "devices/+/inbox", func(t *testing.T, w *world, sh *Share, _ *broker) {
+		w.eastCounts.Store(refusedKey)
+		pass(time.Minute)
+		wantEqual(t, "problem without a queue", findMember(sh, "east").Problem, "")
+		w.drainQueue(100+emqxWindow, 0)
+		pass(5 * time.Minute)
+		wantText(t, findMember(sh, "east").Problem, "unauthorized")
+		w.eastCounts.Store(&[2]uint64{468, 100 + emqxWindow})
+		pass(6 * time.Second)
+		m := findMember(sh, "east")
+		wantEqual(t, "after the repair", fmt.Sprint(m.Dropped, m.Problem), "468")
+	})
+}
+
+func TestQueueAtTheStartWaitsForTheCount(t *testing.T) {
+	runShare(t, "devices/+/inbox", func(t *testing.T, w *world, sh *Share, _ *broker) {
+		sh.Close()
+		w.eastCounts.Store(&[2]uint64{0, usualQueue})
+		next := w.gateways[1].OpenShare(w.Topology().SharedTopic("devices/+/inbox"), sh.opts)
+		defer next.Close()
+		pass(time.Millisecond)
+		w.drainQueue(usualQueue, 0)
+		pass(time.Minute)
+		wantEqual(t, "loss", findMember(next, "east").Loss, "")
 	})
 }
