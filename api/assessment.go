@@ -9,8 +9,8 @@ import (
 	"github.com/turnout-mqtt/turnout/fsm"
 )
 
-// Assessor says what changes would cost. Its errors are *fsm.Error. Only a dry run, or the change of a shared topic,
-// may take the time to log in at brokers.
+// Assessor says what changes would cost. Its errors are *fsm.Error. Only a dry run, or a change that concerns a
+// shared topic, may take the time to log in at brokers.
 type Assessor interface {
 	// AssessCommands assesses commands that are given together. It fails where the tables would refuse one.
 	AssessCommands(ctx context.Context, commands []fsm.Command, dryRun bool) (*client.Assessment, error)

@@ -18,7 +18,8 @@ func (a *API) registerFleet() {
 	apply := op("apply-fleet", http.MethodPost, "/v1/fleet:apply",
 		"Write the clusters, rules, policy, settings and shared topics that differ from a document; if it is invalid, nothing is written")
 	apply.Description = "The body is a definitions file as JSON, of up to 256 MiB. Unlike turnout apply, this request does " +
-		"not test the brokers. Each cluster, each shared topic, the rules, the policy and the settings are " +
+		"not test the brokers, except for the logins of shared topics. " +
+		"Each cluster, each shared topic, the rules, the policy and the settings are " +
 		"separate writes, with their own entries in the history of changes. A concurrent change stops the " +
 		"request, except that of a shared topic, which has no version: there the last write wins."
 	apply.MaxBodyBytes = fleetfile.MaxBytes

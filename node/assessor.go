@@ -7,6 +7,7 @@ import (
 	"github.com/turnout-mqtt/turnout/fsm"
 	"github.com/turnout-mqtt/turnout/node/internal/assess"
 	"github.com/turnout-mqtt/turnout/node/internal/trial"
+	"github.com/turnout-mqtt/turnout/node/upstream"
 )
 
 // newAssessor connects the assessment of changes to the fleet. The overview of applications is built later.
@@ -15,7 +16,7 @@ func (n *Node) newAssessor() *assess.Assessor {
 		Tables: n.tables, CountSessions: n.fleet.CountSessions, FindConnected: n.findConnected,
 		IsRunning: n.locator.IsRunning, TryChannel: n.tryChannel, ListApplications: n.listAllApplications,
 		PredictRemoval: n.applications.PredictRemoval, GatherEarlyValues: n.applications.GatherEarlyValues,
-		FindQuorumZone: n.findQuorumZone, TryShare: n.tryShare,
+		FindQuorumZone: n.findQuorumZone, TryShare: n.tryShare, Discover: upstream.NewChecker(n.guard).Discover,
 		LacksMQTT5: func(ctx context.Context, c *fsm.Cluster) bool {
 			return trial.LacksMQTT5(ctx, c, n.gateway.Brokers().ConnectAs)
 		},

@@ -13,12 +13,12 @@ import (
 // The kinds of findings about the login of a shared topic.
 const (
 	// A broker refuses the login or the filter of a shared topic, or this gateway cannot read the credential. This is a
-	// loss. It blocks a change of the topic. The dry run of a new or changed cluster has it too, where it does not block.
+	// loss. It blocks a change of the topic, but not that of a cluster.
 	kindShareRefused = "share_refused"
 	// A warning that a broker of a shared topic lacks MQTT 5. Its own messages do not cross, and applications that also
 	// reach it hear copies twice.
 	kindShareOnlyReceives = "share_only_receives"
-	// A warning that a broker of a shared topic cannot be reached within 4 seconds, or has not been discovered yet.
+	// A warning that a broker of a shared topic cannot be reached within 4 seconds, or its cluster lists no node.
 	kindShareNotTried = "share_not_tried"
 )
 
@@ -40,13 +40,22 @@ func (n *Node) tryChannel(ctx context.Context, c *fsm.Cluster, node fsm.Node) (p
 
 // tryShare turns each problem of a shared topic into a finding. Only a broker's refusal blocks.
 func (n *Node) tryShare(ctx context.Context, topo *fsm.Topology, share *fsm.PutSharedTopic) (found []client.Finding) {
-	for _, p := range n.newTrial().TryShare(ctx, topo, share) {
+	problems := n.newTrial().TryShare(ctx, topo, share)
+	for _, c := range topo.Clusters {
+		if len(c.Legs()) == 0 && c.Name.In(share.Clusters) {
+			problems = append(problems, trial.ShareProblem{Outcome: trial.ShareUnknown, Cause: "no node is known", Members: []string{string(c.Name)}})
+		}
+	}
+	for _, p := range problems {
 		f, format := client.Finding{Count: len(p.Members), Unit: "broker"}, "messages on %.64q cannot cross to or from %s: %s"
 		switch p.Outcome {
 		case trial.ShareRefused:
 			f.Kind, f.Severity, f.Blocks = kindShareRefused, client.SeverityLoss, true
-			f.Remedy = `give the cluster's channel, or "turnout topic share --credential", a login that may subscribe and ` +
-				"publish on the filter, or choose other --clusters"
+			f.Remedy = "the topic's credential must be able to subscribe and publish there; or leave that cluster out of the topic"
+			if share.Credential == "" {
+				f.Remedy = "the credential of that cluster's channel must be able to subscribe and publish on the filter; " +
+					"or give the topic its own credential, or leave that cluster out"
+			}
 		case trial.ShareOnlyReceives:
 			f.Kind, f.Severity, format = kindShareOnlyReceives, client.SeverityWarning, "for %.64q at %s, %s"
 			f.Remedy = "enable MQTT 5 there, or choose other --clusters"

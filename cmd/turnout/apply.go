@@ -74,8 +74,8 @@ The whole file is checked first. Nothing is written if a key is unknown, repeate
   - a pruned cluster has devices or an unfinished move, or a shared topic names it. Change that first.
 
 A rebalanced cluster keeps its ring even if an older file names another, unless you add --change-ring. A shared
-topic that a gateway has stopped stays stopped while its entry is unchanged. Apply does not test a shared topic's
-credential.`,
+topic that a gateway has stopped stays stopped while its entry is unchanged. Apply tests the login of a new or
+changed shared topic, as "turnout topic share" does.`,
 		Example: `  turnout export > definitions.yaml
   turnout apply -f definitions.yaml --dry-run
   turnout apply -f definitions.yaml --prune`,

@@ -83,6 +83,21 @@ func (c *Checker) Inspect(ctx context.Context, spec fsm.ClusterSpec) ([]Finding,
 	return append(found, ofNodes...), good
 }
 
+// Discover returns the usable nodes that the management URLs of a spec list, or none. It returns within two seconds.
+func (c *Checker) Discover(ctx context.Context, spec fsm.ClusterSpec) (nodes []fsm.NodeChange) {
+	ctx, cancel := context.WithTimeout(ctx, c.limits.first)
+	defer cancel()
+	h := driver.NewHTTPClient(c.guard)
+	defer h.Close()
+	members, _ := c.drivers.NewDriver(spec, h).Members(ctx, nil)
+	for _, m := range members {
+		if m.Problem == "" {
+			nodes = append(nodes, fsm.NodeChange{Name: m.Name, Address: m.Address, State: m.State})
+		}
+	}
+	return nodes
+}
+
 // checkReferences reads what the references of the spec lead to.
 func checkReferences(spec *fsm.ClusterSpec) (found []Finding) {
 	refuse := func(field string, err error) {

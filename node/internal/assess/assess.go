@@ -24,6 +24,8 @@ type Options struct {
 	TryChannel func(context.Context, *fsm.Cluster, fsm.Node) (problems []string, err error)
 	// TryShare logs in at the members of a shared topic and subscribes. It publishes nothing.
 	TryShare func(context.Context, *fsm.Topology, *fsm.PutSharedTopic) []client.Finding
+	// Discover asks for the nodes of a cluster that is not stored yet. TryShare needs it.
+	Discover func(context.Context, fsm.ClusterSpec) []fsm.NodeChange
 	// LacksMQTT5 reports whether a node of the cluster has answered, and did not take a CONNECT of MQTT 5.
 	LacksMQTT5 func(context.Context, *fsm.Cluster) bool
 	// PredictRemoval names the brokers at which the removal of an absent application cannot unsubscribe, or returns nil.

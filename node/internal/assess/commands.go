@@ -99,7 +99,7 @@ func (a *Assessor) AssessCommands(ctx context.Context, commands []fsm.Command, d
 		}
 	}
 	t.reportTopology(ctx, a.o.Tables.DevicesIn)
-	t.tryShares(ctx, commands)
+	t.tryShares(ctx, stage, commands)
 	return t.Finish(ctx), nil
 }
 

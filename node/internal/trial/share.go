@@ -89,8 +89,7 @@ func (t Trial) ReachesMember(ctx context.Context, s *fsm.SharedTopic) bool {
 }
 
 // tryLeg tries the nodes of a member until one gives an answer.
-func (t Trial) tryLeg(ctx context.Context, c *fsm.Cluster, leg fsm.Leg, share *fsm.PutSharedTopic) ShareProblem {
-	p := ShareProblem{Outcome: ShareUnknown, Cause: "no node is known yet"}
+func (t Trial) tryLeg(ctx context.Context, c *fsm.Cluster, leg fsm.Leg, share *fsm.PutSharedTopic) (p ShareProblem) {
 	for _, node := range c.Nodes {
 		if node.Address == "" || c.LegOf(node.ID) != leg {
 			continue
