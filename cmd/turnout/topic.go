@@ -243,8 +243,9 @@ them compete for about 10 s, and some messages count as missed although the othe
 refuses the gateway's login, the messages that are published there wait in its queue, also those of applications.
 
 DROPPED counts messages that a broker dropped from the gateway's queue, and the alarm shared_topic_loss reports them.
-Mosquitto's are counted when the next message comes. Those of EMQX 5 are counted after about 20 s, if its nodes form one
-cluster, and that or its channel has a management URL. If that API keeps failing after a queue, the topic is degraded.
+The gateway counts Mosquitto's drops when the next message comes. EMQX 5 reports its drops after about 20 s, if the
+cluster or its channel has a management URL and the nodes are not independent. If messages have queued and that API
+fails for 20 s, the topic is degraded until the API answers.
 
 Without a count, the gateway guesses. It raises the alarm for a queue of about 1,000 after a reconnect, and if EMQX sends
 that many through a full window. A longer queue after a reconnect gives only a warning, and a shorter one nothing. So an
