@@ -138,11 +138,13 @@ const (
 	AlarmApplicationDropped = "application_dropped"
 
 	// A broker of a shared topic that this gateway forwards is unreachable, refuses the login, the filter or copies, or may
-	// lack retained values, for 3 seconds.
+	// lack retained values, for 3 seconds. Or it has queued messages, and its management API does not say whether it
+	// dropped some.
 	AlarmShareMember = "shared_topic_member"
-	// A shared topic that this gateway forwards lost messages in the last 10 minutes.
+	// A shared topic that this gateway forwards lost messages in the last 10 minutes, or may have.
 	//
 	// If it could not store the count, the alarm stays here when another gateway takes the topic, and through a restart.
+	// It also comes if the gateway starts with a damaged file shared-losses.
 	AlarmShareLoss = "shared_topic_loss"
 	// A carried device may have got the messages of a shared topic out of order in the last 10 minutes.
 	//
